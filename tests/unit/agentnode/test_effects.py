@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from agentnode import service
 from agentnode.base.ports import IndefiniteError, JournalState
 from agentnode.errors import (
     SideEffectNotDoneError,
@@ -19,11 +20,13 @@ from agentnode.errors import (
 from agentnode.handler.context import AsyncTaskContext, BaseContext, TaskContext
 from agentnode.handler.registry import Registry
 from tests.support.agentnode import FakeClient, FakeKeyValue, FakeTask, running_worker
+from tests.support.strict import Log
 from tests.support.waiting import eventually
 
 Act = Callable[[], Any]
 
 
+@service
 class Acting:
     """Handlers that make one effect happen, in both forms of handlers and of `once`."""
 
@@ -125,7 +128,7 @@ async def test_an_outcome_that_is_not_json_says_that_the_effect_has_happened(
     await acting.run(lambda: task.state == "dead")
     ((error, retryable, _),) = task.errors
     assert not retryable
-    assert error.startswith("PermanentError: the effect took place, but the result of 'mail'")
+    assert error.startswith("ReplayError: the effect took place, but the result of 'mail'")
 
 
 async def test_no_effect_after_the_lease_ran_out_even_before_the_loop_noticed(form: str) -> None:
@@ -200,14 +203,15 @@ async def test_an_announcement_is_taken_back_if_the_attempt_is_cancelled_meanwhi
 
 
 async def test_a_worker_that_has_lost_the_task_still_tells_what_has_happened() -> None:
-    client, registry = FakeClient(), Registry()
-    task = client.tasks.add()
+    acting = Acting("sync", "by key")
+    client, registry = acting.client, acting.registry
+    client.tasks.add()
     seen: list[str] = []
 
     @registry.task()
     def work(_: object, ctx: TaskContext) -> None:
         def act() -> str:
-            client.tasks.take_away(task)
+            acting.client.tasks.take_away(acting.client.tasks.known["t1"])
             return "paid"
 
         seen.append(ctx.once(act, key="refund"))
@@ -226,10 +230,12 @@ async def test_a_worker_that_has_lost_the_task_still_tells_what_has_happened() -
 async def test_what_is_known_of_an_unfinished_effect_is_told() -> None:
     client, registry = FakeClient(), Registry()
     task = client.tasks.add()
-    seen: list[Any] = []
+    seen = Log()
 
-    def act() -> None:
-        raise OSError
+    def act() -> int:
+        if not seen:
+            raise OSError
+        return 5
 
     @registry.task()
     async def work(_: object, ctx: AsyncTaskContext) -> str:
@@ -237,7 +243,7 @@ async def test_what_is_known_of_an_unfinished_effect_is_told() -> None:
             await ctx.once(act, key="refund")
         except UnfinishedSideEffectError as error:
             seen.append((error.name, error.attempt, error.worker, error.begun_unix_ms))
-            return str(await ctx.once(str, 5, key="refund", repeatable=True))
+            return str(await ctx.once(act, key="refund", repeatable=True))
         return "unreachable"
 
     async with running_worker(client, registry):

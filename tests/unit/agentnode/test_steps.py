@@ -18,6 +18,7 @@ from agentnode.handler.registry import Registry
 from agentnode.replay.journal.call import step_of
 from coord.client.transport.errors import ResourceExhaustedError
 from tests.support.agentnode import FakeClient, FakeTask, running_worker
+from tests.support.strict import Log
 from tests.support.waiting import eventually
 
 Step = Callable[..., Awaitable[Any]]
@@ -57,7 +58,7 @@ def stepping(request: pytest.FixtureRequest) -> Stepping:
 
 
 async def test_recorded_steps_do_not_run_again(stepping: Stepping) -> None:
-    ran: list[str] = []
+    ran = Log()
 
     def fetch(url: str) -> list[str]:
         ran.append(url)
@@ -78,7 +79,7 @@ async def test_recorded_steps_do_not_run_again(stepping: Stepping) -> None:
 
 
 async def test_a_step_that_failed_the_attempt_runs_again(stepping: Stepping) -> None:
-    ran: list[int] = []
+    ran = Log()
 
     def flaky() -> int:
         ran.append(len(ran))
@@ -97,7 +98,7 @@ async def test_a_step_that_failed_the_attempt_runs_again(stepping: Stepping) -> 
 
 
 async def test_a_call_that_is_made_again_is_another_step(stepping: Stepping) -> None:
-    thrown: list[int] = []
+    thrown = Log()
 
     def throw(dice: int) -> int:
         thrown.append(dice)
@@ -116,7 +117,7 @@ async def test_a_call_that_is_made_again_is_another_step(stepping: Stepping) -> 
 
 
 async def test_a_long_journal_is_read_when_a_step_is_not_in_its_end(stepping: Stepping) -> None:
-    ran: list[int] = []
+    ran = Log()
     stepping.client.journal.tail = 2
 
     async def body(step: Step, attempt: int) -> Any:
@@ -134,7 +135,7 @@ async def test_a_long_journal_is_read_when_a_step_is_not_in_its_end(stepping: St
 
 
 async def test_lost_answers_are_asked_for_again(stepping: Stepping) -> None:
-    ran: list[int] = []
+    ran = Log()
 
     async def body(step: Step, attempt: int) -> Any:
         stepping.client.journal.fail_next = [IndefiniteError("no answer", "OUTCOME_UNKNOWN")]
@@ -191,7 +192,7 @@ async def test_whoever_has_lost_the_task_records_nothing(stepping: Stepping) -> 
     assert stepping.client.journal.entries == {"t1": []}
 
 
-async def test_the_same_key_twice_at_once_raises() -> None:
+async def test_concurrent_steps_may_share_a_key_but_effects_may_not() -> None:
     client, registry = FakeClient(), Registry()
     task = client.tasks.add()
 
@@ -201,14 +202,15 @@ async def test_the_same_key_twice_at_once_raises() -> None:
 
     @registry.task()
     async def work(_: object, ctx: AsyncTaskContext) -> list[str]:
+        keyed = [ctx.step(fetch, url, key="k") for url in "ab"]
+        found = await asyncio.gather(*keyed, ctx.step(fetch, "a"), ctx.step(fetch, "a"))
         with pytest.raises(StepRunningError, match="give each call its own key"):
-            await asyncio.gather(ctx.step(fetch, "a", key="k"), ctx.step(fetch, "b", key="k"))
-        told = [ctx.step(fetch, "a", key="1"), ctx.step(fetch, "a"), ctx.step(fetch, "a")]
-        return await asyncio.gather(*told)
+            await asyncio.gather(ctx.once(fetch, "a", key="e"), ctx.once(fetch, "a", key="e"))
+        return found
 
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "completed")
-    assert (task.results, task.errors) == ([b'["a","a","a"]'], [])
+    assert (task.results, task.errors) == ([b'["a","b","a","a"]'], [])
 
 
 # ---- keys and types

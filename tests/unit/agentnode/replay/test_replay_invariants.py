@@ -95,7 +95,7 @@ async def test_a_signal_is_a_decision_too(app, wait, edit):
     await app.signal("go", False)
     assert "effect '150' is new" in await app.parked()
     await app.resolve(keep=True)
-    assert re.search("--keep (never skips|does not let a new call pass) a", await app.parked())
+    assert re.search("--keep (never skips a decision|does not help)", await app.parked())
     assert app.ledger == ["pay 1"]
 
 

@@ -415,13 +415,13 @@ def test_calls_run_the_function_where_it_is() -> None:
         """Book it."""
         ctx.report_progress(0.5)
         ctx.emit(order)
-        ctx.save_checkpoint({"order": order})
+        ctx.step(ctx.save_checkpoint, {"order": order})
         ctx.flush()
         with ctx.limit("api"):
             first = ctx.once("book", order.upper)
         with pytest.raises(SideEffectNotDoneError):
             ctx.once("bill", refuse)
-        again = ctx.once("book", lambda: "again"), ctx.once("bill", lambda: "done")
+        again = ctx.once("book", order.upper), ctx.once("invoice", lambda: "done")
         return [first, *again, ctx.step(str.title, order), ctx.is_cancelled, ctx.type]
 
     assert book("bolt") == ["BOLT", "BOLT", "done", "Bolt", False, "book"]

@@ -29,14 +29,15 @@ def count() -> int:
     return "many"  # type: ignore[return-value]
 
 
-def test_a_step_takes_a_model_with_a_generated_field_and_changes_its_argument() -> None:
+def test_a_generated_field_and_a_changed_argument_are_rejected() -> None:
     @Agent().task()
-    def shop(ctx: TaskContext) -> list[str]:
-        items = [ctx.step(item_of, Order(item="jam"))]
-        ctx.step(add_tea, items)
-        return items
+    def shop(ctx: TaskContext, order: Order | None = None) -> None:
+        ctx.step(add_tea, [ctx.step(item_of, order or Order(item="jam"))])
 
-    assert shop() == ["jam", "tea"]
+    with pytest.raises(ReplayError, match=r"Order\.id, whose default_factory"):
+        shop()
+    with pytest.raises(ReplayError, match="changed its argument 'items'"):
+        shop(Order(item="jam", id="1"))
 
 
 def test_a_result_of_the_wrong_type_is_reported() -> None:

@@ -45,7 +45,7 @@ class Paths:
         make = typed(lambda: value, return_=annotation)
 
         async def step(ctx):
-            see(await ctx.step(make))
+            see(await ctx.step(make, key="step"))
             await ctx.sleep(1_000)  # the second pass reads the journal
 
         def effect(ctx):

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel, Field, SecretStr
 
-from agentnode import Agent, Context, Result, Results, Retry, current_context, wait_for
+from agentnode import Agent, Context, Result, Results, wait_for
 from coord.client import TaskState
 
 
@@ -134,19 +134,3 @@ async def test_a_run_may_submit_with_a_key_or_inside_a_step(cluster):
     cluster.work(agent)
     await (await parent.submit()).result()
     assert ran == ["keyed", "in a step"]
-
-
-async def test_passing_the_context_to_a_step_names_current_context(cluster):
-    agent = Agent()
-
-    async def report(ctx=None) -> str:
-        return current_context().task_id
-
-    @agent.task(retry=Retry(1))
-    async def work(ctx: Context) -> None:
-        await ctx.step(report)
-        await ctx.step(report, ctx)
-
-    cluster.work(agent)
-    with pytest.raises(Exception, match=r"call agentnode\.current_context\(\) in the function"):
-        await (await work.submit()).result()
