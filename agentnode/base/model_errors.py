@@ -37,7 +37,7 @@ def is_incident(error: BaseException) -> bool:
     if isinstance(error, BaseExceptionGroup):
         return all(map(is_incident, error.exceptions))
     causes = list(causes_of(error))
-    if is_untrusted(error) or not any(map(_is_of_model_call, causes)):
+    if not any(map(_is_of_model_call, causes)) or is_untrusted(error):
         return False
     for cause in reversed(causes):
         if any(one in _INCIDENT_CODES for one in codes_of(cause)) and status_of(cause) < 400:

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import json
 from collections.abc import Iterator
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, cast
 
 import pydantic
 import pydantic_core
@@ -189,8 +189,8 @@ def chain_of(error: BaseException) -> Iterator[BaseException]:
             seen.add(id(one))
             yield one
             todo += [one.__cause__, one.__context__]
-            if isinstance(one, BaseExceptionGroup):
-                todo += one.exceptions
+            if issubclass(type(one), BaseExceptionGroup):  # `__class__` may raise
+                todo += cast("BaseExceptionGroup[BaseException]", one).exceptions
 
 
 def lost_type(error: BaseException | None) -> ReplayError | None:
