@@ -259,7 +259,7 @@ async def test_checkpoint_goes_out_soon_and_the_next_attempt_starts_from_it(
     def work(_: object, ctx: TaskContext) -> int:
         done = ctx.checkpoint_json(default=0)
         starts.append(done)
-        if ctx.attempt == 1:
+        if not task.errors:
             ctx.save_checkpoint(7)
             assert stored.wait(5)
             raise OSError("lost connection")
@@ -279,7 +279,7 @@ async def test_unsent_checkpoint_is_stored_before_the_failure(registry: Registry
 
     @registry.task()
     async def work(_: object, ctx: AsyncTaskContext) -> bytes:
-        if ctx.attempt == 1:
+        if not task.errors:
             ctx.save_checkpoint(b"half-way")
             raise OSError
         return ctx.checkpoint

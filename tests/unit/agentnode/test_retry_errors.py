@@ -98,13 +98,13 @@ async def test_overloads_have_a_bound_of_their_own(cluster):
 @pytest.mark.parametrize("in_block", [False, True])
 async def test_an_outage_does_not_use_up_a_budget(cluster, in_block):
     await cluster.client.limits.set("tokens", budget=Budget(1_000))
-    agent = Agent()
+    agent, outages = Agent(), [Overloaded("429") for _ in range(3)]
 
     @agent.task(limits={} if in_block else {"tokens": 600})
     async def ask(ctx: Context) -> None:
         async with ctx.limit("tokens", 600) if in_block else nullcontext():
-            if ctx.attempt < 4:
-                raise Overloaded("429")
+            if outages:
+                raise outages.pop()
 
     cluster.work(agent)
     await (await ask.submit()).result(timeout_ms=600_000)

@@ -51,7 +51,7 @@ async def test_async_handler_gets_raw_bytes(registry: Registry) -> None:
 
     @registry.task()
     async def double(payload: bytes, ctx: AsyncTaskContext) -> bytes:
-        assert ctx.attempt == 1
+        assert ctx.task_id == "t1"
         await asyncio.sleep(0)
         return payload * 2
 
@@ -183,9 +183,9 @@ async def test_retry_later_carries_the_delay(registry: Registry) -> None:
 
     @registry.task()
     async def work(_: object, ctx: AsyncTaskContext) -> int:
-        if ctx.attempt == 1:
+        if not task.errors:
             raise RetryLater(after_ms=1234)
-        return ctx.attempt
+        return await ctx.step(lambda: ctx.attempt, key="attempt")
 
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "completed")
@@ -201,7 +201,7 @@ async def test_system_exit_in_a_handler_fails_the_task_and_nothing_else(
     task = client.tasks.add()
 
     def sync_handler(_: object, ctx: TaskContext) -> str:
-        if ctx.attempt == 1:
+        if not task.errors:
             raise SystemExit(3)
         return "fine"
 

@@ -332,12 +332,16 @@ async def test_only_tasks_of_workflows_add_others() -> None:
 
 
 async def test_of_a_task_of_a_map_only_the_value_counts() -> None:
-    agent = Agent()
+    agent, items = Agent(), None
 
     @agent.task()
     async def plan() -> Result[int]:
-        return Result(5, items=["a"], facts={"n": 2})
+        return Result(5, items=items, facts={"n": 2})
 
-    for part in (place(index=0), place(compensates=True)):
-        task = await worked(agent, part)
-        assert (task.results, task.commit) == ([b"5"], None)
+    task = await worked(agent, place(index=0))
+    assert (task.results, task.commit) == ([b"5"], None)
+    items = ["a"]
+    task = await worked(agent, place(compensates=True))
+    assert (task.results, task.commit) == ([b"5"], None)
+    task = await worked(agent, place(index=0))
+    assert "no map flattens them" in task.errors[0][0]

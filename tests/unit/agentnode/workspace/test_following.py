@@ -426,7 +426,7 @@ async def test_a_replayed_path_looks_like_the_first_one(fleet):
 
 
 @pytest.mark.parametrize("in_branch", [False, True])
-async def test_a_retried_step_does_not_run_on_files_that_were_cleaned_up(cluster, disk, in_branch):
+async def test_a_retried_step_does_not_run_on_files_that_were_cleaned_up(fleet, in_branch):
     def remove(root: Path) -> None:
         (root / "a").unlink()
 
@@ -441,10 +441,12 @@ async def test_a_retried_step_does_not_run_on_files_that_were_cleaned_up(cluster
                 await ctx.step(remove, root)
 
     world.outages["2"] = 1
-    fleet = Fleet(cluster)
     handle = await fleet.start(body)
-    assert "--rerun takes them back" in await fleet.parked(handle)
-    await fleet.tasks.resolve(handle.task_id, rerun=True)
+    assert "The failure of step 'append' is final" in await fleet.error(handle)
+    assert world.ran == ["1", "2"]
+    failure = (await fleet.entries(handle, "append"))[-1]
+    preview = await fleet.tasks.preview_retry(handle.task_id, failure)
+    await fleet.tasks.retry(handle.task_id, from_entry=preview)
     await fleet.run()
     assert await fleet.result(handle) == {"a": "12"}
 
