@@ -1,4 +1,4 @@
-"""One strict task, workers with changing code for it, and the outside world that its steps see."""
+"""One task, workers with changing code for it, and the outside world that its steps see."""
 
 import asyncio
 import contextlib
@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from agentnode import Agent, Context, Retry, TaskContext, current_context
+from agentnode import Agent, Context, Retry, TaskContext, current_context, service
 
 
 class World:
@@ -18,6 +18,11 @@ class World:
 
 
 world = World()
+
+
+@service
+class Log(list):
+    """A list outside the run, which a step may capture and change."""
 
 
 def act(what: str, *details) -> str:
@@ -58,8 +63,8 @@ class App:
         self.cluster, self.tasks = cluster, cluster.client.tasks
         self.task = self.workers = None
 
-    def build(self, body, *settings, attempts=3, strict=True, **options):
-        self.agent = agent = Agent(strict=strict, **options)
+    def build(self, body, *settings, attempts=3, **options):
+        self.agent = agent = Agent(**options)
 
         async def in_coroutine(ctx: Context):
             return await body(ctx, *settings)

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from agentnode import service
 from agentnode.base.ports import IndefiniteError, JournalState
 from agentnode.errors import (
     SideEffectNotDoneError,
@@ -19,11 +20,13 @@ from agentnode.errors import (
 from agentnode.handler.context import AsyncTaskContext, BaseContext, TaskContext
 from agentnode.handler.registry import Registry
 from tests.support.agentnode import FakeClient, FakeKeyValue, FakeTask, running_worker
+from tests.support.strict import Log
 from tests.support.waiting import eventually
 
 Act = Callable[[], Any]
 
 
+@service
 class Acting:
     """Handlers that make one effect happen, in both forms of handlers and of `once`."""
 
@@ -33,7 +36,7 @@ class Acting:
         self._is_async = form == "async"
         self._named = how == "by name"
 
-    def handle(self, act: Act, then: Callable[[BaseContext], None] = lambda _: None) -> FakeTask:
+    def handle(self, act: Act, then: Callable[[], None] = lambda: None) -> FakeTask:
         """Return a task whose handler makes `act` happen, and then calls `then`."""
 
         async def act_async() -> Any:
@@ -41,7 +44,7 @@ class Acting:
 
         def by_sync(_: object, ctx: TaskContext) -> Any:
             value = ctx.once("mail", act) if self._named else ctx.once(act, key="mail")
-            then(ctx)
+            then()
             return value
 
         async def by_async(_: object, ctx: AsyncTaskContext) -> Any:
@@ -49,7 +52,7 @@ class Acting:
                 value = await ctx.once("mail", act_async)
             else:
                 value = await ctx.once(act_async, key="mail")
-            then(ctx)
+            then()
             return value
 
         self.registry.task("work")(by_async if self._is_async else by_sync)
@@ -80,8 +83,8 @@ async def test_an_effect_happens_once_over_all_attempts(acting: Acting) -> None:
         acting.acts.append(1)
         return "sent"
 
-    def then(ctx: BaseContext) -> None:
-        if ctx.attempt < 3:
+    def then() -> None:
+        if task.claim.attempt < 3:
             raise OSError("after the effect")
 
     task = acting.handle(act, then)
@@ -125,7 +128,7 @@ async def test_an_outcome_that_is_not_json_says_that_the_effect_has_happened(
     await acting.run(lambda: task.state == "dead")
     ((error, retryable, _),) = task.errors
     assert not retryable
-    assert error.startswith("PermanentError: the effect took place, but the result of 'mail'")
+    assert error.startswith("ReplayError: the effect took place, but the result of 'mail'")
 
 
 async def test_no_effect_after_the_lease_ran_out_even_before_the_loop_noticed(form: str) -> None:
@@ -200,14 +203,15 @@ async def test_an_announcement_is_taken_back_if_the_attempt_is_cancelled_meanwhi
 
 
 async def test_a_worker_that_has_lost_the_task_still_tells_what_has_happened() -> None:
-    client, registry = FakeClient(), Registry()
-    task = client.tasks.add()
+    acting = Acting("sync", "by key")
+    client, registry = acting.client, acting.registry
+    client.tasks.add()
     seen: list[str] = []
 
     @registry.task()
     def work(_: object, ctx: TaskContext) -> None:
         def act() -> str:
-            client.tasks.take_away(task)
+            acting.client.tasks.take_away(acting.client.tasks.known["t1"])
             return "paid"
 
         seen.append(ctx.once(act, key="refund"))
@@ -226,10 +230,12 @@ async def test_a_worker_that_has_lost_the_task_still_tells_what_has_happened() -
 async def test_what_is_known_of_an_unfinished_effect_is_told() -> None:
     client, registry = FakeClient(), Registry()
     task = client.tasks.add()
-    seen: list[Any] = []
+    seen = Log()
 
-    def act() -> None:
-        raise OSError
+    def act() -> int:
+        if not seen:
+            raise OSError
+        return 5
 
     @registry.task()
     async def work(_: object, ctx: AsyncTaskContext) -> str:
@@ -237,7 +243,7 @@ async def test_what_is_known_of_an_unfinished_effect_is_told() -> None:
             await ctx.once(act, key="refund")
         except UnfinishedSideEffectError as error:
             seen.append((error.name, error.attempt, error.worker, error.begun_unix_ms))
-            return str(await ctx.once(str, 5, key="refund", repeatable=True))
+            return str(await ctx.once(act, key="refund", repeatable=True))
         return "unreachable"
 
     async with running_worker(client, registry):
@@ -260,13 +266,13 @@ async def test_outcomes_have_the_type_that_the_function_declares(form: str) -> N
 
     def sync_handler(_: object, ctx: TaskContext) -> int:
         receipt = ctx.once(pay, 7, key="pay")
-        if ctx.attempt == 1:
+        if task.claim.attempt == 1:
             raise OSError
         return receipt.number
 
     async def async_handler(_: object, ctx: AsyncTaskContext) -> int:
         receipt = await ctx.once(pay, 7, key="pay")
-        if ctx.attempt == 1:
+        if task.claim.attempt == 1:
             raise OSError
         return receipt.number
 

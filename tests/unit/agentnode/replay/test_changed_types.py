@@ -9,8 +9,6 @@ from pydantic import AliasChoices, BaseModel, Field, model_validator
 
 from agentnode import Agent, Context, InvalidMessageError, PermanentError, Registry, Retry
 from agentnode.offline.keeping import keep
-from agentnode.replay.default import marking
-from agentnode.replay.journal import outcomes
 from coord.client import TaskFailedError, TaskState
 from tests.support.cross_products import sampled
 from tests.support.deployments import checked_cluster
@@ -64,8 +62,8 @@ def total(state):
     return next(iter(dict(state).values()))
 
 
-def wallets(kind, *, threads=False, **options):
-    agent, first = Agent(**options), kind.model_construct(balance=0, credit=0)
+def wallets(kind, *, threads=False):
+    agent, first = Agent(), kind.model_construct(balance=0, credit=0)
 
     async def in_coroutine(ctx: Context, state: kind = first):
         message = await ctx.receive_message(returns=int)
@@ -115,7 +113,7 @@ async def bank(cluster):
 @pytest.mark.slow
 @sampled(
     pytest.mark.parametrize("fixed", [Old, Aliased]),
-    pytest.mark.parametrize("options", [{}, {"threads": True}, {"on_change": "rerun"}]),
+    pytest.mark.parametrize("options", [{}, {"threads": True}]),
 )
 async def test_a_renamed_field_parks_the_agent_and_nothing_is_lost(bank, fixed, options):
     await bank.deploy(wallets(Renamed, **options))
@@ -148,7 +146,7 @@ async def test_a_migration_does_not_park(bank, kind, expected):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("options", [{}, {"threads": True}, {"on_change": "rerun"}], ids=str)
+@pytest.mark.parametrize("options", [{}, {"threads": True}], ids=str)
 async def test_an_operator_drops_the_field(bank, options):
     await bank.deploy(wallets(Renamed, **options))
     await bank.send(1)
@@ -377,9 +375,11 @@ async def test_a_clients_update_refuses_to_drop_a_field(board):
 
 
 def maker(run, kind):
+    run.kind = kind  # a class that the step captured would be a part of its identity
+
     def make() -> kind:
         run.calls.append("make")
-        return kind(credit=5, balance=5)
+        return run.kind(credit=5, balance=5)
 
     return make
 
@@ -429,9 +429,9 @@ def child_in_thread(ctx, run, kind):
 
 
 class Outcomes(Deploys):
-    async def release(self, call, kind, pause="wait", **options):
+    async def release(self, call, kind, pause="wait"):
         """Deploy a handler that makes a call, swallows its errors, and waits."""
-        agent = Agent(**options)
+        agent = Agent()
         self.agent_child = agent.task(name="make")(maker(self, kind))
 
         async def in_coroutine(ctx: Context):
@@ -513,7 +513,7 @@ async def test_an_operator_drops_the_field_of_an_outcome(cluster):
     assert (await run.result(), run.calls) == (0, ["make"])
 
 
-async def test_a_field_of_an_outcome_may_be_removed(cluster):
+async def test_removing_a_field_of_an_outcome_needs_an_operator(cluster):
     class Both(Renamed):
         credit: int = 0
 
@@ -521,11 +521,12 @@ async def test_a_field_of_an_outcome_may_be_removed(cluster):
     await run.release(step, Both)
     await run.release(step, Renamed)
     await run.signal()
+    assert "would drop the field 'credit'" in await run.parked()
+    await run.resolve(keep=True)
     assert await run.result() == 5
 
 
-@pytest.mark.parametrize("is_older_worker", [False, True])
-async def test_a_step_may_return_a_dict_with_unknown_keys(cluster, is_older_worker):
+async def test_a_step_may_return_a_dict_with_unknown_keys(cluster):
     def fetch() -> Renamed:
         return {"request_id": "r1"}
 
@@ -535,11 +536,7 @@ async def test_a_step_may_return_a_dict_with_unknown_keys(cluster, is_older_work
         return found.balance
 
     run = Deploys(cluster)
-    with pytest.MonkeyPatch.context() as patch:
-        if is_older_worker:
-            patch.setattr(outcomes, "without_dropped", lambda _, data: data)
-            patch.setattr(marking, "PROGRAM_STAMP", "_")
-        await run.deploy(body)
+    await run.deploy(body)
     await run.signal()
     assert await run.result() == 0
 
@@ -558,18 +555,10 @@ async def test_rerun_repeats_a_step_whose_outcome_cannot_be_read(cluster):
     await run.release(step, Required)
     await run.signal()
     await run.resolve(keep=True)
-    assert "--rerun discards it" in await run.parked()
+    assert "cannot read a recorded outcome" in await run.parked()
     await run.resolve(rerun=True)
     await run.signal()
     assert (await run.result(), run.calls) == (5, ["make", "make"])
-
-
-async def test_a_run_that_may_not_be_parked_gets_the_error(cluster):
-    run = Outcomes(cluster)
-    await run.release(step, Old, on_change="rerun")
-    await run.release(step, Required, on_change="rerun")
-    await run.signal()
-    assert await run.result() == "caught"
 
 
 async def test_a_wrong_value_from_a_sender_is_an_error_in_every_replay(cluster):
@@ -614,6 +603,6 @@ async def test_approved_content_that_cannot_be_read_parks_the_run(cluster):
     await run.task.decide("pay")
     await cluster.advance(30)
     await run.resolve(keep=True)
-    assert "cannot read a recorded outcome" in await run.parked()
+    assert "another value for content.credit" in await run.parked()
     await run.deploy(body, Old(credit=5))
     assert await run.result() == 5

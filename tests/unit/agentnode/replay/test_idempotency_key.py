@@ -17,6 +17,7 @@ from agentnode.replay.journal.slots import Address, Slot
 from coord.client import ClaimedTask, TaskFailedError
 from coord.node.rpc.server import ServerSettings
 from coord.testing import LocalCluster, crash_everywhere
+from tests.support.strict import Log
 
 
 @pytest.mark.slow
@@ -25,31 +26,31 @@ async def test_each_call_of_each_turn_has_one_key_wherever_the_worker_crashes(
     sample: int | None,
 ) -> None:
     async def scenario(cluster: LocalCluster) -> None:
-        agent, seen = Agent(), set[tuple[str, str]]()
+        agent, seen = Agent(), Log()
 
         @agent.mailbox("mailer")
         async def mailer(ctx: Context) -> None:
             message = await ctx.receive_message(returns=str)
 
             async def send(what: str) -> None:
-                seen.add((f"{message.value} {what}", ctx.idempotency_key))
+                seen.append((f"{message.value} {what}", ctx.idempotency_key))
 
             await ctx.once(send, "effect", key="mail", repeatable=True)
             await ctx.step(send, "step", key="mail")
-            await asyncio.gather(*[ctx.step(lambda one=one: send(one)) for one in "ab"])
+            await asyncio.gather(*[ctx.step(send, one) for one in "ab"])
             await ctx.reply(message, "sent")
             ctx.restart()
 
         cluster.work(agent)
         for name in ("ann", "bob"):
             await cluster.client.mailboxes.request("mailer/1", name, timeout_ms=600_000)
-        assert len(seen) == len({UUID(key) for _, key in seen}) == len(dict(seen)) == 8
+        assert len(set(seen)) == len({UUID(key) for _, key in seen}) == len(dict(seen)) == 8
 
     assert await crash_everywhere(scenario, sample=sample) >= (sample or 11)
 
 
 async def test_an_operators_retry_on_new_code_keeps_the_key_and_a_fork_does_not() -> None:
-    old, new, keys = Agent(), Agent(), list[str]()
+    old, new, keys = Agent(), Agent(), Log()
 
     @old.task(name="pay")
     def broken(ctx: TaskContext) -> None:
@@ -64,8 +65,9 @@ async def test_an_operators_retry_on_new_code_keeps_the_key_and_a_fork_does_not(
         def charge(cents: int) -> str:
             return ctx.idempotency_key
 
-        await ctx.step(charge, 1)
-        return await ctx.step(charge, 5)
+        key = await ctx.step(charge, 5)
+        assert await ctx.step(charge, 1) != key
+        return key
 
     async with LocalCluster() as cluster:
         async with cluster.work(old):
@@ -87,7 +89,7 @@ async def test_clusters_and_direct_calls_share_no_key() -> None:
     async def read(ctx: Context) -> str:
         with pytest.raises(RuntimeError, match="inside the function that you pass"):
             _ = ctx.idempotency_key
-        return await ctx.step(lambda: ctx.idempotency_key)
+        return await ctx.step(lambda: ctx.idempotency_key, key="read")
 
     keys = {await read(), await read()}
     for day in (1, 2):
@@ -118,7 +120,7 @@ def test_only_a_message_from_after_a_restore_changes_the_keys_of_a_turn() -> Non
 
 
 async def test_a_failed_turn_keeps_its_key_for_a_retry_and_shares_it_with_no_other() -> None:
-    agent, seen, failed = Agent(), list[tuple[str, str]](), list[str]()
+    agent, seen, failed = Agent(), Log(), Log()
 
     @agent.mailbox("mailer", max_attempts=1)
     async def mailer(ctx: Context) -> None:
@@ -150,7 +152,7 @@ async def test_clusters_in_lockstep_differ_by_name(monkeypatch: pytest.MonkeyPat
 
     @agent.task()
     async def read(ctx: Context) -> str:
-        return await ctx.step(lambda: ctx.idempotency_key)
+        return await ctx.step(lambda: ctx.idempotency_key, key="read")
 
     for name in ("east", "east", "west"):
         monkeypatch.setattr(

@@ -85,6 +85,10 @@ async def broken(ctx: Context, name: str) -> str:
     raise KeyError(name)
 
 
+async def mistaken(ctx: Context, name: str) -> str:
+    return await ctx.step(write, iter(name))
+
+
 def blocking(ctx: TaskContext, name: str) -> str:
     ctx.step(write, "brief")
     return ctx.wait("sent")
@@ -108,13 +112,14 @@ def blocking_renamed(ctx: TaskContext, name: str) -> str:
         (patched, "continue", "completed", "Match"),
         (extended, "continue", "completed", "Match"),
         (blocking, "continue", "completed", "Match"),
-        (removed, "continue", "completed", "entry 1 is step 'write'"),
-        (prompt, "parked", "parked", "has other arguments than in entry 1"),
-        (blocking_prompt, "parked", "parked", "has other arguments than in entry 1"),
+        (removed, "parked", "parked", "step 'write' of entry 1"),
+        (prompt, "parked", "parked", "another value for its argument 'prompt'"),
+        (blocking_prompt, "parked", "parked", "another value for its argument 'prompt'"),
         (signature, "parked", "parked", "the payload is not valid"),
-        (renamed, "parked", "parked", "step 'write' of entry 1 was skipped"),
-        (blocking_renamed, "parked", "parked", "step 'write' of entry 1 was skipped"),
-        (broken, "failed", "dead", "raises KeyError: 'Ada'"),
+        (renamed, "parked", "parked", "in place of step 'write' of entry 1"),
+        (blocking_renamed, "parked", "parked", "in place of step 'write' of entry 1"),
+        (broken, "parked", "parked", "raises KeyError: 'Ada'"),
+        (mistaken, "failed", "dead", "raises ReplayError"),
     ],
 )
 async def test_the_verdict_is_what_the_deploy_does(cluster, edit, verdict, real, shown):
@@ -133,11 +138,9 @@ async def test_the_verdict_is_what_the_deploy_does(cluster, edit, verdict, real,
     assert ("parked" if found.parked else str(found.state)) == real
 
 
-async def test_an_operators_decision_and_the_rerun_policy_count(cluster):
+async def test_an_operators_decision_counts(cluster):
     _, task = await started(cluster, original)
-    new, rerunning = release(prompt)[0], release(prompt, on_change="rerun")[0]
-    assert await verdicts(cluster.client, rerunning) == {"continue": 1}
-    assert "other arguments" in await replayed(cluster.client, rerunning, task.task_id)
+    new = release(prompt)[0]
     async with cluster.work(new):
         await task.signal("sent", "yes")
         await cluster.advance(1)
@@ -192,9 +195,9 @@ async def test_a_reader_replays_a_run_at_every_stage():
 
 @pytest.mark.parametrize(
     ("prompts", "shown"),
-    [("ab", "Match"), ("ax", "other arguments"), ("a", "does not call"), ("abc", "without it")],
+    [("ab", "Match"), ("ax", "another value"), ("a", "was skipped"), ("abc", "without it")],
 )
-async def test_a_finished_run_without_commitments_is_compared_strictly(cluster, prompts, shown):
+async def test_a_finished_run_is_compared_call_by_call(cluster, prompts, shown):
     def drafting(prompts):
         async def handler(ctx: Context, name: str) -> None:
             for one in prompts:
@@ -244,7 +247,7 @@ async def test_a_write_or_a_hang_outside_a_step_leaves_the_run_undecided(cluster
             if how == "hang":
                 await asyncio.Event().wait()
             elif how == "submit":
-                await task.submit("Bo")
+                await task.options(idempotency_key="k").submit("Bo")
             else:
                 await (ctx.client if how == "context" else cluster.client).kv.put("key", b"1")
         return await original(ctx, name)
@@ -279,7 +282,8 @@ async def test_the_turns_and_states_of_mailbox_agents(cluster):
         await cluster.advance(5)
     assert await verdicts(cluster.client, cart(str)) == {"continue": 3}
     assert await verdicts(cluster.client, cart(str, "cost")) == {"continue": 2, "parked": 1}
-    assert await verdicts(cluster.client, cart(int)) == {"parked": 3}
+    # The dead turn counts too, in addition to the state that it has left for the next instance.
+    assert await verdicts(cluster.client, cart(int)) == {"parked": 4}
     for task in await cluster.client.tasks.list():
         assert "Match" in await replayed(cluster.client, cart(str), task.task_id)
     cluster.work(cart(int))
@@ -395,7 +399,7 @@ async def test_a_removed_call_with_a_key_differs_but_a_nested_one_does_not(clust
             if sends:
                 await getattr(ctx, call)(write, name, key="mail")
             await ctx.step(write, "log")
-            await ctx.step(lambda: enclose(ctx))
+            await ctx.step(lambda: enclose(ctx), key="enclose")
             await ctx.once(lambda: ctx.step(write, "deep", key="deep"), key="last")
 
         return handler
@@ -420,7 +424,7 @@ async def test_a_purged_run_replays_up_to_its_first_large_value(cluster):
     with pytest.raises(RecordingError, match="replays up to entry 2"):
         await replayed(cluster.client, agent, task.task_id)
     new = release(loading("kind"))[0]
-    assert "other arguments" in await replayed(cluster.client, new, task.task_id)
+    assert "another value" in await replayed(cluster.client, new, task.task_id)
     assert not ran
 
 
@@ -533,6 +537,6 @@ async def test_check_and_replay_before_and_after_a_run_has_finished():
             await cluster.advance(5)
         await cluster.advance(hours=2)
         assert "the recorded result" in await replayed(client, old, task.task_id)
-        assert "other arguments" in await replayed(client, new, task.task_id)
+        assert "another value" in await replayed(client, new, task.task_id)
         assert await verdicts(client, cart(str)) == {"continue": 1}
         assert await verdicts(client, cart(int)) == {"parked": 1}

@@ -1,6 +1,7 @@
 """Exceptions and cancellations replay until an attempt fails because of them."""
 
 import asyncio
+import contextlib
 import errno
 import json
 import re
@@ -22,6 +23,8 @@ from agentnode import (
 )
 from coord.client import TaskFailedError
 from coord.testing import crash_everywhere
+from tests.support.deploys import Deploys
+from tests.support.strict import Log
 
 
 class Response:
@@ -42,7 +45,7 @@ class ApiError(Exception):
 
 def once_then(error, value="works now"):
     """Return a step function that raises at its first call only."""
-    errors = [error]
+    errors = Log([error])
 
     def flaky():
         if errors:
@@ -140,7 +143,7 @@ async def test_a_validation_error_is_rebuilt(cluster):
     assert (type(again), str(again)) == (pydantic.ValidationError, str(raised.value))
 
 
-async def test_an_exception_that_escapes_for_lack_of_its_class_is_an_error(cluster):
+async def test_an_exception_that_escapes_for_lack_of_its_class_parks_the_run(cluster):
     class SealedError(Exception):
         def __init_subclass__(cls):
             raise TypeError
@@ -154,8 +157,9 @@ async def test_an_exception_that_escapes_for_lack_of_its_class_is_an_error(clust
             await ctx.step(str, "fallback")
         await ctx.sleep(10)
 
-    with pytest.raises(TaskFailedError, match="ReplayError: the handler caught a SealedError"):
-        await result(cluster, body, attempts=3)
+    app = Deploys(cluster)
+    await app.deploy(body)
+    assert "raises StepFailedError: step 'flaky' raised SealedError" in await app.parked()
 
 
 async def test_a_thread_sees_the_same_failures_of_steps_and_effects(cluster):
@@ -177,8 +181,8 @@ async def test_a_thread_sees_the_same_failures_of_steps_and_effects(cluster):
     assert seen == [*failures, "works now", "works now"] * 2
 
 
-async def test_a_retry_repeats_the_failure_that_escaped_but_not_the_cleanup(cluster):
-    first, second, cleaned = once_then(KeyError()), once_then(OSError()), []
+async def test_a_retry_repeats_the_failure_that_escaped_but_not_an_answered_one(cluster):
+    first, second = once_then(KeyError()), once_then(OSError())
 
     async def body(ctx):
         try:
@@ -189,11 +193,8 @@ async def test_a_retry_repeats_the_failure_that_escaped_but_not_the_cleanup(clus
             return [text, await ctx.step(second, key="second")]
         except OSError as error:
             raise RuntimeError from error
-        finally:  # agentnode: ignore
-            await ctx.step(lambda: cleaned.append(1))
 
     assert await result(cluster, body, attempts=2) == ["fallback", "works now"]
-    assert cleaned == [1]
 
 
 async def test_a_retry_repeats_the_nested_step_whose_failure_escaped(cluster):
@@ -203,12 +204,7 @@ async def test_a_retry_repeats_the_nested_step_whose_failure_escaped(cluster):
         async def outer():
             return await ctx.step(flaky)
 
-        try:
-            return await ctx.step(outer)
-        except OSError:
-            await ctx.step(str, "cleanup")
-            await ctx.sleep(10)
-            raise
+        return await ctx.step(outer)
 
     assert await result(cluster, body, attempts=2) == "works now"
 
@@ -217,29 +213,12 @@ async def test_a_retry_runs_what_a_task_group_had_cancelled(cluster):
     flaky = once_then(OSError())
 
     async def body(ctx):
-        try:
-            async with asyncio.TaskGroup() as group:
-                slow = group.create_task(ctx.step(asyncio.sleep, 5, "slow"))
-                group.create_task(ctx.step(flaky))
-        finally:  # agentnode: ignore
-            await ctx.step(str, "cleanup")
+        async with asyncio.TaskGroup() as group:
+            slow = group.create_task(ctx.step(asyncio.sleep, 5, "slow"))
+            group.create_task(ctx.step(flaky))
         return slow.result()
 
     assert await result(cluster, body, attempts=2) == "slow"
-
-
-async def test_a_retry_need_not_take_the_path_of_an_exception_handler(cluster):
-    flaky = once_then(OSError())
-
-    async def body(ctx):
-        try:
-            flaky()
-            return await ctx.step(lambda: "succeeded")
-        except OSError:
-            await ctx.step(lambda: "failed")
-            raise
-
-    assert await result(cluster, body, attempts=2) == "succeeded"
 
 
 async def test_a_timeout_is_replayed_without_waiting_for_it(cluster):
@@ -275,16 +254,17 @@ async def test_a_step_that_answers_its_cancellation_with_a_value(cluster):
     assert await result(cluster, body) == "partial text"
 
 
-async def test_a_cancelled_step_that_is_now_awaited_is_an_error(cluster):
-    limits = iter([1, None])
+async def test_a_cancelled_step_that_is_now_awaited_parks_the_run(cluster):
+    async def body(ctx, limit_s):
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(ctx.step(asyncio.sleep, 100), limit_s)
+        await ctx.wait("approved")
 
-    async def body(ctx):
-        with pytest.raises(TimeoutError):
-            await asyncio.wait_for(ctx.step(asyncio.sleep, 100), next(limits))
-        await ctx.sleep(10)
-
-    with pytest.raises(TaskFailedError, match="ReplayError: the handler cancelled step 'sleep'"):
-        await result(cluster, body)
+    app = Deploys(cluster)
+    await app.deploy(body, 1)
+    await app.deploy(body, None)
+    await app.signal()
+    assert "the handler cancelled step 'sleep' of entry 1, but now waits" in await app.parked()
 
 
 @pytest.mark.slow

@@ -9,6 +9,7 @@ import pytest
 from agentnode import Agent, Context, Retry, TaskContext, WaitTimeoutError
 from coord.client import TaskFailedError, TaskState
 from coord.testing import crash_everywhere
+from tests.support.strict import Log
 
 
 async def started(cluster, body, **options):
@@ -72,7 +73,7 @@ async def test_a_parent_does_not_restart_for_each_of_many_children(cluster):
 
     @agent.task()
     async def parent(ctx: Context) -> int:
-        runs.append(ctx.attempt)
+        runs.append(None)
         return sum(await asyncio.gather(*(ctx.call(child, number) for number in range(40))))
 
     cluster.work(agent)
@@ -182,8 +183,8 @@ async def test_durable_calls_do_not_run_while_the_handler_is_unwound(cluster):
 
 
 async def test_a_wait_inside_a_step_is_refused(cluster):
-    handle = await started(cluster, lambda ctx: ctx.step(lambda: ctx.wait("go")))
-    with pytest.raises(TaskFailedError, match="step '<lambda>' is still running"):
+    handle = await started(cluster, lambda ctx: ctx.step(lambda: ctx.wait("go"), key="ask"))
+    with pytest.raises(TaskFailedError, match="step 'ask' is still running"):
         await handle.result()
 
 
@@ -191,9 +192,9 @@ async def test_durations_up_to_a_point_in_time(cluster):
     due = cluster.now + timedelta(hours=1)
 
     async def body(ctx):
-        await ctx.sleep(due - cluster.now)
+        await ctx.sleep(due - await ctx.now())
         with pytest.raises(WaitTimeoutError):
-            await ctx.wait("paid", timeout_ms=due - cluster.now - timedelta(seconds=1))
+            await ctx.wait("paid", timeout_ms=due - await ctx.now() - timedelta(seconds=1))
         await ctx.sleep(0)
         await ctx.sleep(2_000)
 
@@ -202,12 +203,12 @@ async def test_durations_up_to_a_point_in_time(cluster):
 
 
 async def test_a_thread_waits_until_the_step_of_another_has_ended(cluster):
-    agent, ran = Agent(), []
+    agent, ran = Agent(), Log()
 
     @agent.task(retry=Retry(1))
     def work(ctx: TaskContext) -> list[str]:
         with ThreadPoolExecutor(2) as pool:
-            step = pool.submit(ctx.step, lambda: ran.append(1) or "asked")
+            step = pool.submit(ctx.step, lambda: ran.append(1) or "asked", key="ask")
             return [ctx.wait("answer"), step.result()]
 
     cluster.work(agent)
