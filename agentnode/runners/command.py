@@ -49,14 +49,14 @@ from agentnode.base.ports import ClaimedTask, CoordError
 from agentnode.base.process_groups import Kind, own_groups
 from agentnode.base.tracing import trace_variables
 from agentnode.base.values import no_constant
-from agentnode.errors import Overloaded, PermanentError, TaskCancelledError
+from agentnode.errors import Overloaded, PermanentError, ReplayError, TaskCancelledError
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices
 from agentnode.handler.results import Result
 from agentnode.handler.workflow_input import composed, parts_of
 from agentnode.replay.choosing import follows_strict_rules, rule_set
 from agentnode.replay.execution.run import Run
 from agentnode.runners import sentinels
-from agentnode.runners.command_protocol import Dialogue, is_request
+from agentnode.runners.command_protocol import Dialogue, ReportedError, is_request
 from coord.common import exact_json
 from coord.common.processes.following import wait_for_command, wait_for_guard, wait_for_pid
 from coord.common.processes.guarded import Guarded, Policy
@@ -124,14 +124,9 @@ class ExecRunner:
         return await run.finish(await self._run(run, held, services))
 
     async def _run(self, run: Run, held: HeldTask, services: ContextServices) -> Outcome:
-        claim = held.claim
         context = AsyncTaskContext(held, services, run)
         try:
-            if self._dialogue:
-                await run.load()
-                run.watch(None)
-            if parts := parts_of(held, services, run.reject_unless_spared):
-                claim = claim._replace(payload=await composed(parts))
+            claim = await self._load(run)
         except Exception as error:
             return from_exception(error, ())
         try:
@@ -148,33 +143,45 @@ class ExecRunner:
         processes = _Processes(guarded, self._kill_after_s)
         dialogue: Dialogue | None = None
         try:
-            held.on_cancel(processes.stop_tree)
-            stdin = _Input(transport)
-            stdin.write(task_as_json(claim))
-            if self._dialogue:
-                dialogue = output.talk(Dialogue(context, stdin.say, processes.stop_group))
-            else:
-                stdin.close()
-            own_groups().update(record, Kind.COMMAND, await wait_for_pid(guarded))
-            guarded.proceed()
-            await wait_for_command(guarded)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_LAST_OUTPUT_S):
-                    await output.closed
-        finally:
             try:
-                await processes.end(context)
-                await output.guard_exited
+                held.on_cancel(processes.stop_tree)
+                stdin = _Input(transport)
+                stdin.write(task_as_json(claim))
+                if self._dialogue:
+                    dialogue = output.talk(Dialogue(context, run, stdin.say, processes.stop_group))
+                else:
+                    stdin.close()
+                own_groups().update(record, Kind.COMMAND, await wait_for_pid(guarded))
+                guarded.proceed()
+                await wait_for_command(guarded)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_LAST_OUTPUT_S):
+                        await output.closed
             finally:
-                guarded.close()
-                transport.close()
-                own_groups().remove(record)
-                if dialogue is not None:
-                    run.close()
-                    await dialogue.close()
-        if held.cancelled.is_set() or run.is_suspended:
-            return Stopped()
-        return self._outcome(guarded, output)
+                try:
+                    await processes.end(context)
+                    await output.guard_exited
+                finally:
+                    guarded.close()
+                    transport.close()
+                    own_groups().remove(record)
+            is_stopped = held.cancelled.is_set() or run.is_suspended
+            outcome = Stopped() if is_stopped else self._outcome(guarded, output)
+            if isinstance(outcome, Failed):  # a retry then repeats the unanswered failures
+                run.raised.escaped = ReportedError(outcome.error)
+            return await run.conclude(outcome)  # only an open run checks for unreached records
+        finally:
+            if dialogue is not None:
+                run.close()
+                await dialogue.close()
+
+    async def _load(self, run: Run) -> ClaimedTask:
+        """Read the journal, and return the task with its complete input."""
+        if self._dialogue:
+            await run.load()
+            run.watch(None)
+        parts = parts_of(run.held, run.services, run.reject_unless_spared)
+        return run.held.claim._replace(payload=await composed(parts)) if parts else run.held.claim
 
     def _outcome(self, guarded: Guarded, output: _Output) -> Outcome:
         if guarded.errno is None:
@@ -213,13 +220,15 @@ class _Processes:
         self._guarded = guarded
         self._kill_after_s = kill_after_s
         self._timer: asyncio.TimerHandle | None = None
-        self._is_stopping = False
+        self._is_stopping = self._has_ended = False
 
     def stop_tree(self) -> None:
         self._is_stopping = True
         self._guarded.stop(self._kill_after_s)
 
     def stop_group(self) -> None:
+        if self._has_ended:
+            return
         self._guarded.forward(signal.SIGTERM)
         self._timer = asyncio.get_running_loop().call_later(
             self._kill_after_s, self._guarded.forward, signal.SIGKILL
@@ -227,6 +236,7 @@ class _Processes:
 
     async def end(self, context: BaseContext) -> None:
         """Kill the process group or, if the command was interrupted, the whole tree."""
+        self._has_ended = True
         if self._timer is not None:
             self._timer.cancel()
         if self._is_stopping or self._guarded.returncode is None:
@@ -359,14 +369,13 @@ class _StderrLines:
                 self._ask(report)
                 return
             if "checkpoint" in report:
-                self._context.save_checkpoint(_encoded(_exact(text)["checkpoint"]))
+                _in_any_step(self._context.save_checkpoint, _encoded(_exact(text)["checkpoint"]))
             if "progress" in report:
                 self._context.report_progress(report["progress"])
             if "emit" in report:
                 self._context.emit(report["emit"])
             for limit, amount in dict(report.get("charge", {})).items():
-                # Without context variables, the charge belongs to a step if one is running.
-                contextvars.Context().run(self._context.charge, limit, amount)
+                _in_any_step(self._context.charge, limit, amount)
             if "overloaded" in report:
                 self.overload = _overload_of(report["overloaded"])
             self.facts |= dict(report.get("facts", {}))
@@ -375,13 +384,18 @@ class _StderrLines:
                 self.items = (
                     more if isinstance(more, str) else [*(self.items or ()), *map(_item, more)]
                 )
-        except (ValueError, TypeError, TaskCancelledError) as error:
+        except (ValueError, TypeError, ReplayError, TaskCancelledError) as error:
             self._context.logger.warning("bad @agentnode line", error=str(error))
 
     def _ask(self, request: dict[str, Any]) -> None:
         if self.dialogue is None:
             raise ValueError("requests are only answered with --dialogue")
         self.dialogue.take(request)
+
+
+def _in_any_step(report: Callable[..., None], *args: object) -> None:
+    """Without context variables, a report belongs to a step if one is running."""
+    contextvars.Context().run(report, *args)
 
 
 def _overload_of(report: object) -> Overloaded | None:

@@ -13,7 +13,12 @@ certainly did not happen. `{"wait": [SIGNAL, ...]}` is answered with `signal` an
 `{"call": TYPE, "payload": ...}` runs a task as a child, and is answered with its `result`.
 `{"credential": [ROLE, ...]}` is answered with a `token` that is valid only while this attempt has
 the task. An answer with `error` says what is wrong with a request, and `reason` names the kind of
-error."""
+error.
+
+A command that runs again must repeat its recorded requests, or its run parks. The worker sees only
+the requests, so two rules differ from a handler's. A step has no data, and its key alone identifies
+it. And a request that arrives while the command runs a step or an effect may be part of it, so a
+replay need not repeat that request."""
 
 from __future__ import annotations
 
@@ -36,9 +41,13 @@ from agentnode.errors import (
 )
 from agentnode.handler.child_kinds import ChildKind, ChildTask
 from agentnode.handler.context import AsyncTaskContext
+from agentnode.replay.calls.coroutines import DurableCall
 from agentnode.replay.calls.events import JSON_TEXT
+from agentnode.replay.execution.run import Run
+from agentnode.replay.journal.call import Call, Kind, check_key
 from coord.client import TaskSpec
 from coord.common import exact_json
+from coord.common.journal_keys import REQUEST_BRANCH
 
 MAX_REQUESTS: Final = 64
 _CALL_FIELDS: Final = {"call", "id", "payload", "queue", "max_attempts", "hedge_after_ms"}
@@ -46,7 +55,7 @@ _VERBS: Final = ("step", "once", "wait", "sleep_ms", "call", "credential")
 
 
 class ReportedError(Exception):
-    """The failure of a step or an effect, as the command has reported it."""
+    """A failure that the command has reported: of a step, of an effect, or its own."""
 
 
 _REASONS: Final[Mapping[type[Exception], str]] = {
@@ -69,10 +78,12 @@ class Dialogue:
     def __init__(
         self,
         context: AsyncTaskContext,
+        run: Run,
         say: Callable[[Mapping[str, Any]], None],
         end: Callable[[], None],
     ) -> None:
         self._context = context
+        self._run = run
         self._say = say
         self._end = end
         self._running: dict[tuple[str, str], asyncio.Future[Any]] = {}  # what the command does now
@@ -90,6 +101,10 @@ class Dialogue:
             self._say({verb: subject, "error": error, "reason": "TOO_MANY"})
         else:
             answering = asyncio.ensure_future(self._answer(verb, subject, request))
+            branch = self._run.branches.of(answering)
+            branch.is_request, branch.is_optional = True, bool(self._running)
+            if self._run.rules.is_strict:
+                branch.hint = REQUEST_BRANCH  # equal requests get their records in order
             self._requests.add(answering)
             answering.add_done_callback(self._requests.discard)
 
@@ -128,7 +143,8 @@ class Dialogue:
 
     async def _step(self, key: Any, request: Mapping[str, Any]) -> dict[str, Any]:
         run = self._runner("step", request)
-        return {"outcome": await self._context.step(run, key, key=_text(key))}
+        call = Call(Kind.STEP, check_key(_text(key)), True, Any, run, (key,))
+        return {"outcome": await DurableCall(self._run, call, self._run.origin(run)).step()}
 
     async def _once(self, key: Any, request: Mapping[str, Any]) -> dict[str, Any]:
         run, repeatable = self._runner("once", request), bool(request.get("repeatable"))

@@ -39,6 +39,8 @@ OBSERVED_FAILURE_HINT: Final = OBSERVED_HINT + FAILED_HINT  # its outcome is {"e
 STRICT_HINT: Final = "!strict"
 """A field of the hints that a run under the strict replay rules writes."""
 STRICT_FIELD: Final = f";{STRICT_HINT};"
+REQUEST_BRANCH: Final = "request"
+"""In such a run, the BRANCH of every call that a command of `agentnode exec` has requested."""
 
 # ---- stored keys, or their beginnings
 

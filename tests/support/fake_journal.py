@@ -45,16 +45,10 @@ class FakeJournal:
     def states(self, task_id: str) -> dict[str, JournalState]:
         """The states of the entries that have plain keys, which leaves out notes."""
         entries = self.entries.get(task_id, [])
-        return {entry.key: entry.state for entry in entries if not split_key(entry.key)[1]}
+        return {entry.key: entry.state for entry in entries if not entry.hint}
 
     async def write(self, task: ClaimedTask, items: list[JournalWrite]) -> list[JournalResult]:
-        return [
-            JournalResult(
-                await self._write(task, one.key, one.state, one.outcome, repeatable=one.repeatable),
-                None,
-            )
-            for one in items
-        ]
+        return [JournalResult(await self._write(task, one), None) for one in items]
 
     async def read(
         self, task_id: str, *, fencing_token: int, after: int, limit: int, omit_outcomes: bool
@@ -63,27 +57,21 @@ class FakeJournal:
         self.pages_read += 1
         return self.entries[task_id][after : after + 2]  # no more fit in one answer
 
-    async def _write(
-        self,
-        task: ClaimedTask,
-        key: str,
-        state: JournalState,
-        outcome: bytes,
-        *,
-        repeatable: bool = False,
-    ) -> JournalEntry | None:
+    async def _write(self, task: ClaimedTask, item: JournalWrite) -> JournalEntry | None:
+        state, outcome = item.state, item.outcome
         await asyncio.sleep(0)
         entries = self.entries.setdefault(task.task_id, [])
-        known = next((one for one in entries if self._is_same(one, key, state)), None)
+        known = next((one for one in entries if self._is_same(one, item.key, state)), None)
         refusal = self._refuse(task, known, state)
         if refusal is not None:
             raise refusal
-        if known is None or self._changes(known, state, repeatable):
+        if known is None or self._changes(known, state, item.repeatable):
             number = len(entries) + 1 if known is None else known.number
             own = (task.fencing_token, task.attempt, "w", 1)
-            entries[number - 1 : number] = [
-                JournalEntry(number, state, key, outcome, len(outcome), *own)
-            ]
+            key, hint = split_key(item.key)
+            entry = JournalEntry(number, state, key, outcome, len(outcome), *own, hint=hint)
+            marks = item.marks or ("" if known is None else known.marks)
+            entries[number - 1 : number] = [entry._replace(marks=marks)]
             known = None
         if self.before_answer is not None:
             self.before_answer()
@@ -102,7 +90,7 @@ class FakeJournal:
 
     @staticmethod
     def _is_same(entry: JournalEntry, key: str, state: JournalState) -> bool:
-        return entry.key == key and (entry.state is STEP) == (state is STEP)
+        return entry.stored_key == key and (entry.state is STEP) == (state is STEP)
 
     @staticmethod
     def _changes(known: JournalEntry, state: JournalState, repeatable: bool) -> bool:

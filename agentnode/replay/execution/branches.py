@@ -47,6 +47,7 @@ class Branch:
     __slots__ = (
         *("began_at", "cleanup", "function", "has_spawned", "has_waited", "hint"),
         *("knows_failures", "parent", "timeouts", "work"),
+        *("is_optional", "is_request"),
     )
 
     def __init__(self, hint: str, parent: Branch | None, work: Any) -> None:
@@ -61,6 +62,8 @@ class Branch:
         # It was started while an exception was being handled.
         self.cleanup: bool = parent is not None and (parent.cleanup or sys.exception() is not None)
         self.timeouts: dict[str, Any] | None = None  # see `timeouts.around`
+        self.is_request = False  # of a command: see `agentnode.runners.command_protocol`
+        self.is_optional = False  # a replay need not make its calls
 
     def lineage(self) -> Iterator[Branch]:
         """Yield this branch and its ancestors."""

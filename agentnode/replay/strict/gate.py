@@ -282,9 +282,12 @@ class Gate:
 
     def _stays_stuck(self, judge: Judge, record: Record, waiting: list[Visit]) -> bool:
         """After one stall, further replays are pointless if the record's own branch makes another
-        call in its place, or if a repeated call is in its way and may not go first."""
+        call in its place, or if a repeated call is in its way and may not go first. A command
+        always looks busy, so it would otherwise occupy a slot through every stall."""
         if not self.past.stalls[record.id]:
             return False
+        if any(one.caller.is_request for one in waiting):
+            return True
         own = (one for one in waiting if one.branch == record.branch != THREAD)
         is_replaced = any(one.record is None and one.name == record.name for one in own)
         return is_replaced or (bool(judge.overtaken_by(record)) and not judge.can_defer(record))

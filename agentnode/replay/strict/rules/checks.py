@@ -86,7 +86,8 @@ class StrictChecks(Checks):
 
     def uses_claim(self, what: str) -> None:
         if not self._run.is_in_step() and (self._run.is_in_handler or what == _CHECKPOINT):
-            remedy = ", or start each round with ctx.restart" * (what == _CHECKPOINT)
+            can_restart = what == _CHECKPOINT and self._application.handler is not None
+            remedy = ", or start each round with ctx.restart" * can_restart
             self._varies = _VARIES.format(what=what) + remedy
             if self.has_calls or self._run.output is not None:
                 self.reject(self._varies)

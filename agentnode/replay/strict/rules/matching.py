@@ -193,7 +193,8 @@ class StrictRules(Rules):
                 "" if kind is _WAIT else inside, caller, branches.events, origin.handling
             )
         )
-        role = LATE if self.parking.has_result else ANSWER if is_answer else ""
+        is_optional = self.parking.has_result or caller.is_optional
+        role = LATE if is_optional else ANSWER if is_answer else ""
         state = call.data.digest if kind is _EFFECT else call.node
         hints = _hints(caller.began_at, caller.function, caller.hint, state, role, scope)
         slot = (self._nodes if call.node else self._counts).slot_of(call, hints)

@@ -10,6 +10,7 @@ journals of Python workers have no dialect, nor have stored ones that predate di
     format 4   runs under the strict replay rules
     format 5   paths of workspaces, the state of tools, changed Gemini chats
     format 6   paused graphs
+    format 7   runs of commands under the strict replay rules
 
 A claim that names neither has been given the plain dialect by `coord.node.rpc.defaults`.
 
@@ -24,7 +25,13 @@ from itertools import chain
 from typing import Final
 
 from coord.common.causes import ReturnCause
-from coord.common.journal_keys import ANY_HINT, HINT_MARK, SDK_CALL_HINT, STRICT_FIELD
+from coord.common.journal_keys import (
+    ANY_HINT,
+    HINT_MARK,
+    REQUEST_BRANCH,
+    SDK_CALL_HINT,
+    STRICT_FIELD,
+)
 from coord.common.released_messages import FOREIGN
 from coord.common.request_defaults import PLAIN_DIALECT
 from coord.core.attachments.queries import needs_pointers
@@ -44,7 +51,9 @@ _STATE_KEY: Final = "about the tool state: "  # see `coord.integrations.recorded
 _CHATS_KEY: Final = f": gemini chats 0{HINT_MARK}"  # see `agentnode.replay.journal.history`
 _PAUSED_GRAPHS: Final = 6
 _GRAPH_KEY: Final = "about the paused graph: "  # see `coord.integrations.langgraph.run`
-_NEWEST: Final = _PAUSED_GRAPHS
+_COMMANDS: Final = 7
+_REQUEST_FIELDS: Final = f";{REQUEST_BRANCH}{STRICT_FIELD}"
+_NEWEST: Final = _COMMANDS
 
 # In stored tasks, this means that the node could not tell which kind of worker wrote the journal.
 # It counts as no dialect, so that both plain and Python workers can continue such a run.
@@ -145,12 +154,14 @@ def _format_reason(state: State, task: Task, readable: int) -> str:
 def _key_format(state: State, task: Task) -> int:
     """Return the format that the keys of a task's journal need."""
     keys = _keys_of(state, task)
+    hints = "\n".join([keys, *(one.marks for one in journal_of(state).entries.of(task.serial))])
+    if _REQUEST_FIELDS in hints:
+        return _COMMANDS
     if _GRAPH_KEY in keys:
         return _PAUSED_GRAPHS
     if any(key in keys for key in (_PATH_KEY, _STATE_KEY, _CHATS_KEY)):
         return _PATHS
-    marks = (one.marks for one in journal_of(state).entries.of(task.serial))
-    if STRICT_FIELD in keys or any(STRICT_FIELD in one for one in marks):
+    if STRICT_FIELD in hints:
         return _STRICT
     return _HINTS if ANY_HINT.search(keys) else _PLAIN_KEYS
 
