@@ -20,7 +20,7 @@ PROMPTS = (
 )
 QUESTIONS = 100
 
-agent = Agent(queue="evaluation", strict=True)
+agent = Agent(queue="evaluation")
 
 
 @dataclass(frozen=True)

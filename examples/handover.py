@@ -15,7 +15,7 @@ from pydantic import BaseModel
 from agentnode import Agent, Client, Context, WaitTimeoutError, minutes
 from examples.playground import playground
 
-agent = Agent(queue="handover", strict=True)
+agent = Agent(queue="handover")
 
 SUBJECTS = {"billing": ("invoice", "refund"), "shipping": ("parcel", "address")}
 QUESTIONS = (

@@ -15,7 +15,7 @@ from functools import partial
 from agentnode import Agent, Context, Node, Results, each
 from examples.playground import Playground, playground
 
-agent = Agent(queue="parameter-server", strict=True)
+agent = Agent(queue="parameter-server")
 
 SHARDS = 4
 UPDATES = 25  # from each shard

@@ -11,7 +11,7 @@ import asyncio
 from agentnode import Agent, Client, Node, NodeState, minutes
 from examples.playground import Playground, playground
 
-agent = Agent(queue="placement", strict=True)
+agent = Agent(queue="placement")
 
 
 @agent.task()

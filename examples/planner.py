@@ -36,7 +36,7 @@ MODEL: dict[str, list[str] | str] = {
     "Where do eggs come from?": ["Where do chickens come from?"],
 }
 
-agent = Agent(queue="planner", strict=True)
+agent = Agent(queue="planner")
 
 
 async def ask_model(question: str) -> list[str] | str:

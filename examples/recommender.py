@@ -25,7 +25,7 @@ SOAK_MS = 200  # at each share; a real rollout would watch its error rate for an
 USERS, ITEMS, GENRE = 300, 40, 5
 ROLLOUT = "recommender/rollout"
 
-agent = Agent(queue="recommender", strict=True)
+agent = Agent(queue="recommender")
 
 Model = dict[str, list[str]]  # the items to recommend after each item
 

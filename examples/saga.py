@@ -14,7 +14,7 @@ from pydantic import BaseModel
 from agentnode import Agent, Node, PermanentError, WorkflowEnd, WorkflowFailedError, minutes
 from examples.playground import playground
 
-agent = Agent(queue="saga", strict=True)
+agent = Agent(queue="saga")
 
 
 class Trip(BaseModel):

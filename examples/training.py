@@ -16,7 +16,7 @@ from pydantic import BaseModel
 from agentnode import Agent, Context, Node, Results
 from examples.playground import playground
 
-agent = Agent(queue="training", strict=True)
+agent = Agent(queue="training")
 
 SHARDS = 4
 SAMPLES = 100  # in each shard

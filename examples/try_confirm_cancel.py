@@ -14,7 +14,7 @@ from examples.playground import playground
 
 SOLD_OUT = {("room", "Venice")}
 
-agent = Agent(queue="holds", strict=True)
+agent = Agent(queue="holds")
 
 
 @agent.task()

@@ -6,6 +6,8 @@ import asyncio
 import json
 import os
 import time
+from collections.abc import Iterator
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +15,7 @@ from agentnode import (
     Agent,
     ApprovalRejectedError,
     Context,
+    Operation,
     PermanentError,
     TaskFailedError,
     TaskLockGrant,
@@ -21,14 +24,24 @@ from agentnode import (
     current_context,
 )
 
-agent = Agent(queue="conformance")
+_attempt: ContextVar[int] = ContextVar("attempt")
+
+
+def _note_attempt(operation: Operation) -> Iterator[None]:
+    """A handler may read its attempt only in a step, and `work` must report in every attempt."""
+    _attempt.set(operation.attempt)
+    yield
+
+
+agent = Agent(queue="conformance", middleware=[_note_attempt])
 
 
 async def report(point: str, value: Any = None) -> str:
     """Report to the suite's ledger, and return its answer."""
     ctx = current_context()
     assert ctx is not None
-    line = {"task_id": ctx.task_id, "token": str(ctx.fencing_token), "point": point, "value": value}
+    token = str(ctx.fence.fencing_token)
+    line = {"task_id": ctx.task_id, "token": token, "point": point, "value": value}
     host, port = os.environ["CONFORMANCE_LEDGER"].split(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     try:
@@ -56,8 +69,8 @@ async def echo(value: Any) -> Any:
 
 
 @agent.task()
-async def work(ctx: Context, _: Any) -> str:
-    return await report("work", ctx.attempt)
+async def work(_: Any) -> str:
+    return await report("work", _attempt.get())
 
 
 @agent.task()

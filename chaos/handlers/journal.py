@@ -13,7 +13,8 @@ import secrets
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
-from agentnode import AsyncTaskContext, Registry, UnfinishedSideEffectError
+from agentnode import AsyncTaskContext, Registry, UnfinishedSideEffectError, service
+from coord.client import Fence
 
 STEPS: Final = ("s1", "s2", "s3")
 EFFECTS: Final = ("e1", "e2")
@@ -26,10 +27,9 @@ class JournalContext(Protocol):
     """What the handler needs of its context."""
 
     task_id: str
-    fencing_token: int
 
     @property
-    def attempt(self) -> int: ...
+    def fence(self) -> Fence: ...
 
     @property
     def step(self) -> Callable[..., Any]: ...
@@ -38,12 +38,13 @@ class JournalContext(Protocol):
     def once(self) -> Callable[..., Any]: ...
 
 
+@service
 class Outside:
     """The world outside, as one attempt sees it."""
 
     def __init__(self, path: str, ctx: JournalContext, pause_s: float) -> None:
         self._path, self._pause_s = path, pause_s
-        self._who = {"task": ctx.task_id, "token": ctx.fencing_token}
+        self._who = {"task": ctx.task_id, "token": ctx.fence.fencing_token}
 
     async def run(self, key: str) -> str:
         """Run a step. Its outcome is another one each time."""
@@ -79,7 +80,7 @@ async def act(payload: str, ctx: JournalContext, pause_s: float) -> dict[str, An
             outcomes[key] = await ctx.once(outside.happen, key, key=key)
         except UnfinishedSideEffectError:
             outcomes[key] = None
-    return {"task_id": ctx.task_id, "attempt": ctx.attempt, "outcomes": outcomes}
+    return {"task_id": ctx.task_id, "attempt": None, "outcomes": outcomes}
 
 
 @registry.task()

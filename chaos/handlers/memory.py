@@ -15,7 +15,7 @@ from chaos.handlers.transfers import StaleTokenError, move
 from chaos.stores.flows import advance
 from chaos.stores.memory import LATENCY_S, MemoryStore
 from chaos.testbed.agents import JOURNAL_QUEUE, QUEUE, TRANSFER_QUEUE
-from coord.client import ClaimedTask, CoordError
+from coord.client import ClaimedTask, CoordError, Fence
 
 LEASE_MS = 40
 JOURNAL_LEASE_MS = 200
@@ -58,8 +58,8 @@ class MemoryContext:
     def __init__(
         self, store: MemoryStore, task: ClaimedTask, in_steps: Deaths, in_effects: Deaths
     ) -> None:
-        self.task_id, self.attempt = task.task_id, task.attempt
-        self.fencing_token = task.fencing_token
+        self.task_id, self.fencing_token = task.task_id, task.fencing_token
+        self.fence = Fence.task(task.task_id, task.fencing_token)
         self._store, self._in_steps, self._in_effects = store, in_steps, in_effects
 
     async def step(

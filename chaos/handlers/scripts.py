@@ -1,4 +1,4 @@
-"""Strict handlers that run a shell script under a lock, in each way that a lock waits for.
+"""Handlers that run a shell script under a lock, in each way that a lock waits for.
 
 The scripts of all workers append to one ledger, a file that knows nothing of the cluster."""
 
@@ -44,7 +44,7 @@ if [ -e "$task.started" ] || [ -e finishing ]; then writes=3; fi
 wait $!
 """
 
-agent = Agent(queue=SCRIPT_QUEUE, strict=True)
+agent = Agent(queue=SCRIPT_QUEUE)
 
 
 class Order(NamedTuple):
@@ -109,7 +109,7 @@ async def coroutine(ctx: Context, payload: str) -> dict[str, Any]:
                         await ctx.step(run, command, grant)
         except TimeoutError:
             await ctx.step(note, order.directory, "step-timeout", ctx.task_id)
-    return {"task_id": ctx.task_id, "attempt": None}  # a strict handler may not read it
+    return {"task_id": ctx.task_id, "attempt": None}  # a handler may not read it
 
 
 @agent.task()

@@ -20,7 +20,7 @@ from chaos.testbed.agents import TRANSFER_QUEUE
 APPROVAL: Final = "large transfer"
 PAUSE_S: Final = 0.02  # from an entry to the record of its step, so that faults come in between
 
-agent = Agent(queue=TRANSFER_QUEUE, strict=True)
+agent = Agent(queue=TRANSFER_QUEUE)
 
 
 class TransferContext(Protocol):
@@ -86,7 +86,7 @@ async def move(payload: str, ctx: TransferContext) -> dict[str, Any]:
     """`payload` is the path of the ledger, a `#` and the order as JSON."""
     path, _, text = payload.rpartition("#")
     changes: dict[str, int] = json.loads(text)["changes"]
-    result = {"task_id": ctx.task_id, "attempt": None}  # a strict handler may not read it
+    result = {"task_id": ctx.task_id, "attempt": None}  # a handler may not read it
     one, other = sorted(changes)
     async with ctx.lock(one) as first, ctx.lock(other) as second:
         balances = [

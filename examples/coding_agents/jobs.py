@@ -48,7 +48,7 @@ HOW_TO_RESOLVE = (
     " resolved with `git add`. To delete it, use `git rm`."
 )
 
-agent = Agent(queue="coding-agents", strict=True)
+agent = Agent(queue="coding-agents")
 
 
 @with_config(ConfigDict(extra="forbid"))  # a misspelled `review` must not let a job push

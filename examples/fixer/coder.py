@@ -17,7 +17,7 @@ MAX_TURNS = 40
 MAX_OUTPUT_CHARS = 20_000
 COMMAND_MINUTES = 10
 
-agent = Agent(queue="fixer", strict=True)
+agent = Agent(queue="fixer")
 
 
 @agent.task(retry=Retry(backoff_max_ms=2_000))

@@ -17,7 +17,7 @@ from agentnode import (
     gather,
 )
 
-agent = Agent(queue="hello", strict=True)
+agent = Agent(queue="hello")
 
 
 @agent.task()

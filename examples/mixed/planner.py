@@ -11,7 +11,7 @@ from coord.client import TaskSpec
 
 SUPPLIERS = ("acme", "globex", "initech", "umbrella")
 
-agent = Agent(queue="planner", strict=True)
+agent = Agent(queue="planner")
 quote = TaskSpec("tools", type="quote")
 order = TaskSpec("tools", type="order")
 

@@ -12,7 +12,7 @@ from agentnode import Agent, Client, Context, days, minutes
 from examples.multi_cluster import ledger
 from examples.multi_cluster.router import Router, subject_key
 
-agent = Agent(queue="orders", strict=True)
+agent = Agent(queue="orders")
 
 
 @agent.task(retention_ms=days(1))  # also how long the idempotency key is kept

@@ -15,7 +15,7 @@ from agentnode import Agent, Context, Node, PermanentError, Results
 from examples.pytorch import model
 from examples.training import barrier
 
-agent = Agent(queue="pytorch", strict=True)
+agent = Agent(queue="pytorch")
 
 STAGES = 4
 ROUNDS_PER_STAGE = 5

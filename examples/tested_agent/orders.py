@@ -11,7 +11,7 @@ from pathlib import Path
 
 from agentnode import Agent, TaskContext
 
-agent = Agent(queue="orders", strict=True)
+agent = Agent(queue="orders")
 
 
 @agent.task()

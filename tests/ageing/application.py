@@ -8,7 +8,7 @@ from agentnode import Agent, Concurrency, Context, Debounce, Node, Results, Work
 from coord.integrations.chat import Turn, chat_task
 
 DAY_MS = 86_400_000
-agent = Agent(queue="ageing", strict=True)
+agent = Agent(queue="ageing")
 
 
 async def enlarge(name: str) -> str:

@@ -21,7 +21,7 @@ async def test_each_approval_has_one_event_of_each_kind(default_cluster, runs):
     async def pay(ctx: Context, cents: int) -> int:
         return await ctx.approve("pay", cents)
 
-    @agent.subscribe("events")
+    @agent.subscribe("events", subscription="review")
     async def review(event: QueueEvent) -> None:
         heard[event.kind].add(event.task_id)
         if event.kind == "approval.pending":

@@ -20,7 +20,7 @@ async def test_each_acknowledged_event_has_one_task(default_cluster):
     @agent.task()
     async def note(event: int) -> None: ...
 
-    app = webhook_app(note, provider="github", secret=SECRET)
+    app = webhook_app(note, name="notes", provider="github", secret=SECRET)
 
     async def as_a_provider(number):
         async with asyncio.timeout(60):

@@ -21,7 +21,7 @@ from agentnode import Agent, Context, Retry
 agent = Agent()
 
 
-@agent.subscribe("orders", process=True)
+@agent.subscribe("orders", subscription="forward", process=True)
 async def forward(ctx: Context, item: str) -> None:
     await ctx.send("done", await ctx.request("cart", item))
 
@@ -29,7 +29,7 @@ async def forward(ctx: Context, item: str) -> None:
 @agent.mailbox("cart", process=True, retry=Retry(1))
 async def cart(ctx: Context, items: tuple[str, ...] = ()) -> None:
     message = await ctx.receive_message(returns=str)
-    await ctx.step(lambda: ctx.idempotency_key)
+    await ctx.step(lambda: ctx.idempotency_key, key="read key")
     assert message.value != "jam" or Path("stocked").exists()
     await ctx.reply(message, items := (*items, message.value))
     ctx.restart(items)

@@ -29,14 +29,14 @@ async def double(number: int) -> int:
 @agent.task(retry=Retry(1))
 def in_thread(number: int) -> int:
     async def ask() -> int:
-        return await (await double.submit(number)).result()
+        return await (await double.options(idempotency_key="double").submit(number)).result()
 
     return asyncio.run(ask())
 
 
 @agent.task(process=True, retry=Retry(1))
 async def in_process(number: int) -> int:
-    return await (await in_thread.submit(number)).result()
+    return await (await in_thread.options(idempotency_key="thread").submit(number)).result()
 
 
 @agent.task(process=True, retry=Retry(1))

@@ -33,7 +33,7 @@ agent = Agent(middleware=[provide, note])
 
 @agent.task(process=True, retry=Retry(1))
 def work(ctx: Context) -> list[str]:
-    return ctx.step(lambda: seen.get())
+    return ctx.step(lambda: seen.get(), key="seen")
 """
 
 

@@ -27,7 +27,7 @@ async def write(words: list[str], ctx: AsyncTaskContext) -> int:
     ctx.emit({"pid": os.getpid()})
     for word in words:
         ctx.emit(word)
-    if ctx.attempt == 1:
+    if ctx.handover is None:
         await asyncio.sleep(60)
     return len(words)
 

@@ -29,12 +29,13 @@ class Fleet:
         self.registry.task("work")(self._work)
 
     async def _work(self, _: object, ctx: AsyncTaskContext) -> int:
-        self.begun[ctx.attempt] = time.monotonic()
+        attempt = 1 if ctx.handover is None else ctx.handover.attempt + 1
+        self.begun[attempt] = time.monotonic()
         try:
             await self.go.wait()
         finally:
-            self.stopped[ctx.attempt] = time.monotonic()
-        return ctx.attempt
+            self.stopped[attempt] = time.monotonic()
+        return attempt
 
     @contextlib.asynccontextmanager
     async def worker(

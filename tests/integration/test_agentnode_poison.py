@@ -27,7 +27,7 @@ registry = Registry()
 @registry.task()
 def poison(folder: str, ctx: TaskContext) -> None:
     """Kills its process once its neighbours run in it, and again after they have finished."""
-    while ctx.attempt > 1 and not Path(folder, "finished").exists():
+    while ctx.handover and not Path(folder, "finished").exists():
         time.sleep(0.01)
     while len(list(Path(folder).glob("neighbour-*"))) < NEIGHBOURS:
         time.sleep(0.01)
@@ -36,29 +36,31 @@ def poison(folder: str, ctx: TaskContext) -> None:
 
 @registry.task()
 def neighbour(folder: str, ctx: TaskContext) -> dict[str, object]:
-    first = ctx.step(lambda: [ctx.attempt, "x" * 70_000], key="too large for the claim")
-    first += ctx.step(lambda: [ctx.attempt])
-    if ctx.attempt == 1:
-        ctx.save_checkpoint({"seen": ctx.attempt})
+    def work() -> dict[str, object]:
+        if ctx.attempt == 1:
+            ctx.save_checkpoint({"seen": ctx.attempt})
+            ctx.flush()
+            Path(folder, f"neighbour-{ctx.task_id}").touch()
+            time.sleep(60)
+        ctx.report_progress(0.5)
+        ctx.save_checkpoint({**ctx.checkpoint_json(), "again": True})
         ctx.flush()
-        Path(folder, f"neighbour-{ctx.task_id}").touch()
-        time.sleep(60)
-    ctx.report_progress(0.5)
-    ctx.save_checkpoint({**ctx.checkpoint_json(), "again": True})
-    ctx.flush()
+        left = [ctx.handover.attempt, ctx.handover.journal_length]
+        return {"before": ctx.checkpoint_json(), "left": left}
+
+    first = ctx.step(lambda: [ctx.attempt, "x" * 70_000], key="too large for the claim")
+    first += ctx.step(lambda: [ctx.attempt], key="small")
+    done = ctx.step(work)
     with ctx.limit("effects"):
         once = ctx.once("effect", lambda: ctx.attempt)
-    left = ctx.handover and [ctx.handover.attempt, ctx.handover.journal_length]
-    done = {"before": ctx.checkpoint_json(), "once": once, "pid": os.getpid()}
-    return {**done, "steps": [first[0], first[2]], "left": left}
+    return {**done, "once": once, "pid": os.getpid(), "steps": [first[0], first[2]]}
 
 
 @registry.task()
 async def vanish(folder: str, ctx: AsyncTaskContext) -> str:
-    marks = Path(folder, f"vanish-{ctx.attempt}")
-    marks.touch()
-    if ctx.attempt == 1:
+    if ctx.handover is None:
         os._exit(3)
+    Path(folder, "resumed").touch()
     await ctx.flush()
     while not Path(folder, "go").exists():
         ctx.check_cancelled()
@@ -121,7 +123,7 @@ async def test_a_task_that_is_run_apart_can_be_cancelled(tmp_path: Path) -> None
         async with agent(tmp_path, *run, *options) as first:
             assert await first.wait(60) == 3
         async with agent(tmp_path, *run, *options) as process:
-            await eventually((tmp_path / "vanish-2").exists, 60)
+            await eventually((tmp_path / "resumed").exists, 60)
             await client.tasks.cancel(task.task_id, "not wanted")
             await eventually(lambda: "task dropped" in process.log, 30)
             assert "handler ignores" not in process.log

@@ -68,7 +68,7 @@ def read(url: str) -> Page:
 @agent.task(queue="llm", retry=Retry(1))
 async def summarize(ctx: Context, urls: list[str]) -> dict[str, int]:
     """Submits tasks of its own, to the cluster that it works for."""
-    pages = [await read.submit(url) for url in urls]
+    pages = [await read.options(idempotency_key=f"{ctx.task_id} {url}").submit(url) for url in urls]
     return {page.url: page.words for page in [await one.result() for one in pages]}
 
 
@@ -119,11 +119,13 @@ def leave_a_thread(ctx: TaskContext) -> int:
 @agent.task(process=True, retry=Retry(1))
 def spend(ctx: TaskContext, limit: str) -> None:
     with ctx.limit(limit, cost=50):
-        ctx.step(lambda: ctx.charge(limit, 100))
+        ctx.step(lambda: ctx.charge(limit, 100), key="charge")
     from coord.integrations.usage import charge_usage
 
     usage = {"input_tokens": 1_000}
-    ctx.step(lambda: [charge_usage(ctx, None, usage, model="gpt-4o") for _ in range(150)])
+    ctx.step(
+        lambda: [charge_usage(ctx, None, usage, model="gpt-4o") for _ in range(150)], key="ask"
+    )
     charge_usage(ctx, None, usage)
     ctx.charge(limit, 10)
     ctx.sleep(1)

@@ -33,8 +33,14 @@ async def bystander() -> int:
 
 @agent.task(**STRICT)
 async def coroutine(ctx: Context) -> str:
+    async def step_when_locked(number: int) -> int:
+        await locked.wait()
+        return await ctx.step(abs, number)
+
+    locked = asyncio.Event()
+    in_flight = asyncio.gather(*map(step_when_locked, range(5)))  # outside the locks' blocks
     async with ctx.client.locks.lock("a") as a, ctx.client.locks.lock("b", ttl_ms=TTL_MS) as b:
-        in_flight = asyncio.gather(*[ctx.step(abs, n, key=str(n)) for n in range(5)])
+        locked.set()
         for _ in range(4):
             await asyncio.sleep(0)
         breakpoint()

@@ -206,7 +206,7 @@ async def test_an_http_worker_is_a_plain_one() -> None:
 
 async def test_a_recorded_workspace_path_needs_a_new_worker(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("AGENTNODE_WORKSPACE_DIR", str(tmp_path))
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def edit(ctx: Context) -> None:

@@ -26,7 +26,7 @@ from pathlib import Path
 
 from agentnode import Agent, Context
 
-agent = Agent(strict=True)
+agent = Agent()
 HERE = Path(__file__).parent
 sys.path.insert(0, str(HERE / "lib"))
 os.environ.setdefault("COORD_RELEASE_KEY", "from an environment file")
@@ -246,7 +246,7 @@ from pathlib import Path
 
 from agentnode import Agent, Context
 
-agent = Agent(strict=True)
+agent = Agent()
 HERE = Path(__file__).parent
 
 
@@ -299,7 +299,7 @@ from pathlib import Path
 
 from agentnode import Agent, Context
 
-agent = Agent(strict=True)
+agent = Agent()
 HERE = Path(__file__).parent
 
 
@@ -372,7 +372,7 @@ import os
 
 from agentnode import Agent, Context
 
-agent = Agent(strict=True)
+agent = Agent()
 os.environ.setdefault("EMBEDDER", "NAME")
 os.environ["TAGS"] += ",NAME"
 REGION = os.environ.pop("REGION")

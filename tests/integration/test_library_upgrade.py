@@ -25,7 +25,7 @@ import provider
 from agentnode import Agent, Context
 from coord.client.sync import Client
 
-agent = Agent(strict=True)
+agent = Agent()
 print("loading", flush=True)
 version = provider.VERSION
 assert version != 3, "unknown option"

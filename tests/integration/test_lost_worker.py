@@ -48,8 +48,8 @@ def pay(task_id):
 @agent.task()
 async def resume(ctx: Context) -> int:
     await ctx.step(pay, ctx.task_id)
-    Path(f"started-{ctx.task_id}").touch()
-    if ctx.attempt == 1:
+    if not (marker := Path(f"started-{ctx.task_id}")).exists():
+        marker.touch()
         await asyncio.Event().wait()
     return os.getpid()
 
@@ -106,12 +106,12 @@ async def sleeper(ctx: Context) -> None:
     await ctx.sleep(3_600_000)
 """
 
-STRICT_HANDLERS = """
+LOCKING_HANDLERS = """
 import asyncio, subprocess
 from pathlib import Path
 from agentnode import Agent, Context
 
-agent = Agent(strict=True)
+agent = Agent()
 
 def build():
     daemon = subprocess.Popen(["sleep", "600"], start_new_session=True)
@@ -200,10 +200,8 @@ async def test_a_task_is_released_only_after_its_processes_end(client, tmp_path,
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
-async def test_a_strict_workers_subprocesses_die_before_its_task_is_released(
-    client, tmp_path
-) -> None:
-    (tmp_path / "handlers.py").write_text(STRICT_HANDLERS)
+async def test_a_workers_subprocesses_die_before_its_task_is_released(client, tmp_path) -> None:
+    (tmp_path / "handlers.py").write_text(LOCKING_HANDLERS)
     async with worker(tmp_path, client) as first:
         ids = await submit(client, "locked", max_lost_leases=1)
         await eventually(lambda: len(started(tmp_path)) == 2 and READY in first.log, 60)
@@ -235,7 +233,7 @@ async def test_the_subprocesses_of_a_kept_release_die_too(
     def deploy(folder: Path, name: str, *options: str):
         folder.mkdir()
         start = f"    await ctx.step(str, {name!r})\n    await ctx.wait('go')\n    async with"
-        source = STRICT_HANDLERS.replace("    async with", start)
+        source = LOCKING_HANDLERS.replace("    async with", start)
         source = source.replace("def build():", f"def build():\n    os.chdir({str(tmp_path)!r})")
         (folder / "handlers.py").write_text(f"import os\n{source}")
         return worker(folder, client, "--keep-releases", *options)

@@ -63,9 +63,8 @@ async def test_a_worker_gets_only_tasks_whose_journals_it_can_read(
         assert [(one.task_id, one.attempt) for one in rest] == [(ids[-1], 1)]
 
 
-@pytest.mark.parametrize("strict", [False, True])
-async def test_a_claim_that_declares_nothing_gets_no_effect_of_the_sdk(strict: bool) -> None:
-    agent = Agent(strict=strict)
+async def test_a_claim_that_declares_nothing_gets_no_effect_of_the_sdk() -> None:
+    agent = Agent()
 
     @agent.task(backoff_initial_ms=60_000, backoff_max_ms=60_000)
     async def order(ctx: Context) -> None:

@@ -226,9 +226,9 @@ async def test_a_worker_that_lost_its_task_cannot_overwrite_its_successor() -> N
 
     @agent.task(max_attempts=2)
     async def save(ctx: AsyncTaskContext) -> None:
-        await ctx.client.kv.put("state", f"attempt {ctx.attempt}", fence=ctx.fence)
         fences.append(ctx.fence)
-        if ctx.attempt == 1:
+        await ctx.client.kv.put("state", f"attempt {len(fences)}", fence=ctx.fence)
+        if len(fences) == 1:
             raise RuntimeError("try again")
         with pytest.raises(StaleFencingTokenError, match=f"task {ctx.task_id} is no longer held"):
             await ctx.client.kv.compare_and_set("other", 0, "late", fence=fences[0])

@@ -15,6 +15,7 @@ from tests.unit.agentnode.replay.test_record_inputs import noise
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 APP = """
+from pathlib import Path
 from agentnode import Agent, TaskContext
 
 agent = Agent(record_inputs=True)
@@ -23,7 +24,8 @@ agent = Agent(record_inputs=True)
 @agent.task(process=True)
 def work(ctx: TaskContext) -> None:
     ctx.step(len, list(range(1000)))
-    if ctx.attempt == 1:
+    if not Path("failed").exists():
+        Path("failed").touch()
         raise OSError("try again")
     ctx.step(len, list(range(1001)))
 """

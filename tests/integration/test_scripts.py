@@ -66,7 +66,8 @@ async def job(ctx: Context) -> str:
 
 @agent.task(process=True)
 async def nest(depth: int) -> list[int]:
-    return [os.getpid(), *(await (await nest.submit(depth - 1)).result() if depth else [])]
+    inner = nest.options(idempotency_key=f"depth {depth}")
+    return [os.getpid(), *(await (await inner.submit(depth - 1)).result() if depth else [])]
 
 if __name__ == "__main__":
     if "nest" in sys.argv:
@@ -213,7 +214,7 @@ async def test_a_cluster_that_is_down_is_an_error(folder, monkeypatch):
 async def test_serve_is_ready_for_all_threads_and_leaves_the_host_alone(capsys, caplog):
     agent, received = Agent(), asyncio.Queue()
 
-    @agent.subscribe("news", from_end=True)
+    @agent.subscribe("news", subscription="read", from_end=True)
     async def read(text: str) -> None:
         structlog.get_logger().info("the application's own")
         received.put_nowait(text)

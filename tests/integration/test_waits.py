@@ -78,7 +78,7 @@ async def test_a_task_that_waits_leaves_its_worker_to_others(client: Client) -> 
 
     @agent.task()
     async def publish(ctx: Context, text: str) -> str:
-        begun.append(ctx.attempt)
+        begun.append(text)
         draft = await ctx.step(str.upper, text)
         decision = await ctx.wait("decision", returns=Decision)
         return f"{draft}: {decision.granted} by {decision.by}"
@@ -95,7 +95,7 @@ async def test_a_task_that_waits_leaves_its_worker_to_others(client: Client) -> 
         value = {"by": "ada", "granted": True}
         assert await client.tasks.signal(waiting.task_id, "decision", value, signal_id="1")
         assert await waiting.result() == "HELLO: True by ada"
-        assert begun == [1, 1]
+        assert (len(begun), (await waiting.info()).attempt) == (2, 1)
         assert not await client.tasks.signal(waiting.task_id, "decision", value, signal_id="1")
         with pytest.raises(FailedPreconditionError):
             await client.tasks.signal(waiting.task_id, "decision", value)

@@ -20,7 +20,7 @@ from tests.support.workspaces import disk  # noqa: F401
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.usefixtures("disk")]
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 def write(root: Path, user: str) -> None:

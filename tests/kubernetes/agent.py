@@ -6,7 +6,7 @@ from writer import record
 
 from agentnode import Agent, Context
 
-agent = Agent(queue="load", strict=True)
+agent = Agent(queue="load")
 
 
 async def effect(name: str) -> None:

@@ -14,7 +14,7 @@ from tests.support.virtual_time import on_virtual_time
 @pytest.mark.parametrize("pins", [True, False])
 @on_virtual_time
 async def test_a_worker_sees_only_the_releases_of_its_namespace(pins):
-    own = release_of(Agent(strict=True), "red", pins=pins)
+    own = release_of(Agent(), "red", pins=pins)
     name = own.archive.manifest.name
     async with secured_node() as node:
         tokens = {}

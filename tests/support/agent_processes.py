@@ -24,22 +24,27 @@ registry = Registry()
 
 @registry.task()
 def step(payload: dict[str, str], ctx):
+    if not payload.get("effect"):
+        return work(payload, ctx)
+    ctx.once("effect", lambda: Path(payload["folder"], f"effect-{ctx.attempt}").touch())
+    return ctx.step(work, payload, ctx)
+
+
+def work(payload: dict[str, str], ctx):
     """Takes its time: marks its start, waits for a file, says which attempt did it."""
-    folder = Path(payload["folder"])
+    folder, attempt = Path(payload["folder"]), ctx.client.tasks.get(ctx.task_id).attempt
     before = ctx.checkpoint_json(default=0)
     if payload.get("checkpoint"):
         ctx.save_checkpoint(before + 1)
         ctx.flush()
-    if payload.get("effect"):
-        ctx.once("effect", lambda: (folder / f"effect-{ctx.attempt}").touch())
-    (folder / f"started-{ctx.task_id}-{ctx.attempt}-{os.getpid()}").touch()
+    (folder / f"started-{ctx.task_id}-{attempt}-{os.getpid()}").touch()
     while not (folder / "go").exists():
         if payload.get("obedient"):
             ctx.check_cancelled()
         time.sleep(0.005)
     # Run apart, it is a child of the worker.
     pids = [os.getpid(), os.getppid()]
-    return {"attempt": ctx.attempt, "pids": pids, "before": before}
+    return {"attempt": attempt, "pids": pids, "before": before}
 
 
 @registry.task()

@@ -13,7 +13,7 @@ from pathlib import Path
 from agentnode import Agent, Context, TaskContext
 from coord.client import CoordError, IndefiniteError
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 def ledger() -> Path:

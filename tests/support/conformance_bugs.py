@@ -86,9 +86,11 @@ _NEW_SEQUENCE = {
 }
 _NO_HEARTBEATS = {"self.task.lease_ttl_ms / 3 / 1000": "3600"}
 _UNCHECKED = """
-@replaces("__init__", Agent)
-def __init__(old, agent, **options):
-    old(agent, on_change="rerun", **options)
+from agentnode.replay.strict.gate import Gate
+
+@replaces("judge_of", Gate)
+def judge_of(old, gate, scope):
+    return None
 """
 
 BUGS = (
@@ -304,7 +306,7 @@ BUGS = (
         patch="""
         @replaces("wait")
         async def wait(old, ctx, signal, **options):
-            for _ in range(ctx.attempt):
+            for _ in range(ctx._attempt):
                 with contextlib.suppress(WaitTimeoutError):
                     return await old(ctx, signal, **options)
             return "timeout"
@@ -338,7 +340,7 @@ BUGS = (
         patch="""
         @replaces("call")
         def call(old, ctx, child, value):
-            return old(ctx, child, f"{value} {ctx.attempt}")
+            return old(ctx, child, f"{value} {ctx._attempt}")
         """,
     ),
     Bug(

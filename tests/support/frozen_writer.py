@@ -6,7 +6,7 @@ from pathlib import Path
 
 from agentnode import Agent, TaskContext
 
-agent = Agent(queue="writer", strict=True)
+agent = Agent(queue="writer")
 
 
 def begin(root: Path) -> None:

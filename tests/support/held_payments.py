@@ -8,7 +8,7 @@ from pathlib import Path
 
 from agentnode import Agent, Context
 
-agent = Agent(strict=True)
+agent = Agent()
 finish = asyncio.Event()
 
 

@@ -4,7 +4,7 @@ import asyncio
 
 from agentnode import Agent, Context, PermanentError
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 @agent.task()

@@ -2,7 +2,7 @@
 
 from agentnode import Agent, Context
 
-agent = Agent(queue="build", strict=True)
+agent = Agent(queue="build")
 
 SCRIPT = """
 git init --quiet

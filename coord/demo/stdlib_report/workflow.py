@@ -13,7 +13,7 @@ from coord.demo.stdlib_report.analysis import Figures, analyse_source
 from coord.demo.stdlib_report.corpus import Module, library_folder, list_modules
 from coord.demo.stdlib_report.reduction import Summary, reduce_package, render_report
 
-agent = Agent(queue="stdlib", strict=True)
+agent = Agent(queue="stdlib")
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ async def count_processes() -> int:
     return len(set(await asyncio.gather(*[run(number) for number in range(5)])))
 
 async def run(number):
-    return await (await compute.submit(number)).result()
+    return await (await compute.options(idempotency_key=str(number)).submit(number)).result()
 
 if __name__ == "__main__":
     os.cpu_count = lambda: 64

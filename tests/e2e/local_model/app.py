@@ -37,7 +37,7 @@ if os.environ.get("PLANTED_BUGS"):
     _add_call = Spending.add_call  # the cluster learns only of billed calls, which have no kind
     Spending.add_call = lambda self, call, **how: "kind" in call or _add_call(self, call, **how)
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 def _create(api: str, budget: str, *, is_async: bool, stream: bool, tokens: int) -> Any:

@@ -19,7 +19,7 @@ echo "$1 $code $(id -u) $(pwd -P)" >> "$LEDGER/steps"
 exit $code
 """
 
-agent = Agent(queue="coder", strict=True)
+agent = Agent(queue="coder")
 
 
 def run_subprocess(root: Path, command: list[str]) -> int:
