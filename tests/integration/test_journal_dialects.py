@@ -35,7 +35,7 @@ def paying_agent(paid: list[str], **options: str) -> Agent:
 
     @agent.task()
     async def order(ctx: Context) -> str:
-        await ctx.once("pay", lambda: paid.append(ctx.task_id))
+        await ctx.once(paid.append, ctx.task_id, key="pay")
         await ctx.wait("ship", key="ship")
         return "python"
 

@@ -26,7 +26,7 @@ def application():
 
     @agent.task()
     async def job(ctx: Context, number: int) -> int:
-        await ctx.once("send", lambda: sent.append(number))
+        await ctx.once(sent.append, number, key="send")
         return await ctx.call(double, await ctx.step(abs, number))
 
     @agent.workflow()

@@ -6,6 +6,7 @@ import runpy
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from queue import SimpleQueue
 
 import pytest
 
@@ -90,12 +91,12 @@ def test_an_id_follows_a_moved_function_but_not_a_namesake(script, capsys, top):
 
 def test_a_thread_that_returns_interrupts_no_step_of_another(monkeypatch):
     monkeypatch.setitem(host._TIMEOUTS, "drain_timeout_ms", 0)
-    agent, steps, returned = Agent(), [], threading.Event()
+    agent, steps, returned = Agent(), SimpleQueue(), threading.Event()
     started, all_running = threading.Event(), threading.Event()
 
     def think(number: int) -> None:
-        steps.append(number)
-        if len(steps) >= 6:
+        steps.put(number)
+        if steps.qsize() >= 6:
             all_running.set()
         assert returned.wait(60)
 
@@ -120,7 +121,7 @@ def test_a_thread_that_returns_interrupts_no_step_of_another(monkeypatch):
         assert first.result()
         returned.set()
         second.result()
-    assert sorted(steps) == list(range(6))
+    assert sorted(steps.get() for _ in range(steps.qsize())) == list(range(6))
 
 
 def test_threads_all_get_a_startup_error_and_can_try_again(script, monkeypatch):

@@ -243,7 +243,7 @@ async def test_serve_is_ready_for_all_threads_and_leaves_the_host_alone(capsys, 
 
 async def test_a_finished_script_interrupts_other_runs_but_not_their_effects(monkeypatch):
     monkeypatch.setitem(host._TIMEOUTS, "drain_timeout_ms", 0)
-    agent, sent = Agent(), []
+    agent, sent = Agent(), asyncio.Event()
     all_running, step_stopped = asyncio.Barrier(3), asyncio.Event()
 
     async def think() -> None:
@@ -256,7 +256,7 @@ async def test_a_finished_script_interrupts_other_runs_but_not_their_effects(mon
     async def send() -> None:
         await all_running.wait()
         await step_stopped.wait()
-        sent.append("mail")
+        sent.set()
 
     @agent.task()
     async def other(ctx: Context, has_effect: bool) -> None:
@@ -271,7 +271,7 @@ async def test_a_finished_script_interrupts_other_runs_but_not_their_effects(mon
         handles = await other.map([True, False])
         await asyncio.to_thread(agent.run, own)
         assert [(await one.status()).name for one in handles] == ["READY", "READY"]
-    assert sent == ["mail"]
+    assert sent.is_set()
 
 
 @pytest.mark.slow
