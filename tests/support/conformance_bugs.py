@@ -92,6 +92,11 @@ from agentnode.replay.strict.gate import Gate
 def judge_of(old, gate, scope):
     return None
 """
+_CHILD_FOR_EACH_ATTEMPT = """
+@replaces("call")
+def call(old, ctx, child, value):
+    return old(ctx, child, f"{value} {ctx._attempt}")
+"""
 
 BUGS = (
     Bug(
@@ -295,8 +300,10 @@ BUGS = (
         r'in its second wait, but .* \["early", "early"\]',
         patch="""
         @replaces("wait")
-        def wait(old, ctx, signal, **options):
-            return old(ctx, signal, key=signal, **options)
+        async def wait(old, ctx, signal, **options):
+            if signal not in vars(ctx):
+                vars(ctx)[signal] = await old(ctx, signal, **options)
+            return vars(ctx)[signal]
         """,
     ),
     Bug(
@@ -337,11 +344,7 @@ BUGS = (
         "each attempt has a child of its own",
         "child-replay",
         'in the parent\'s next attempt, but .* reported "work"',
-        patch="""
-        @replaces("call")
-        def call(old, ctx, child, value):
-            return old(ctx, child, f"{value} {ctx._attempt}")
-        """,
+        patch=_UNCHECKED + _CHILD_FOR_EACH_ATTEMPT,
     ),
     Bug(
         "a failed child has an empty result",
