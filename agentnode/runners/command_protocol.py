@@ -144,7 +144,7 @@ class Dialogue:
     async def _step(self, key: Any, request: Mapping[str, Any]) -> dict[str, Any]:
         run = self._runner("step", request)
         call = Call(Kind.STEP, check_key(_text(key)), True, Any, run, (key,))
-        return {"outcome": await DurableCall(self._run, call, self._run.origin(run)).step()}
+        return {"outcome": await DurableCall(self._run, call, self._run.origin()).step()}
 
     async def _once(self, key: Any, request: Mapping[str, Any]) -> dict[str, Any]:
         run, repeatable = self._runner("once", request), bool(request.get("repeatable"))
