@@ -66,7 +66,8 @@ async def job(ctx: Context) -> str:
 
 @agent.task(process=True)
 async def nest(depth: int) -> list[int]:
-    return [os.getpid(), *(await (await nest.submit(depth - 1)).result() if depth else [])]
+    inner = nest.options(idempotency_key=f"depth {depth}")
+    return [os.getpid(), *(await (await inner.submit(depth - 1)).result() if depth else [])]
 
 if __name__ == "__main__":
     if "nest" in sys.argv:
@@ -213,7 +214,7 @@ async def test_a_cluster_that_is_down_is_an_error(folder, monkeypatch):
 async def test_serve_is_ready_for_all_threads_and_leaves_the_host_alone(capsys, caplog):
     agent, received = Agent(), asyncio.Queue()
 
-    @agent.subscribe("news", from_end=True)
+    @agent.subscribe("news", subscription="read", from_end=True)
     async def read(text: str) -> None:
         structlog.get_logger().info("the application's own")
         received.put_nowait(text)
@@ -242,7 +243,7 @@ async def test_serve_is_ready_for_all_threads_and_leaves_the_host_alone(capsys, 
 
 async def test_a_finished_script_interrupts_other_runs_but_not_their_effects(monkeypatch):
     monkeypatch.setitem(host._TIMEOUTS, "drain_timeout_ms", 0)
-    agent, sent = Agent(), []
+    agent, sent = Agent(), asyncio.Event()
     all_running, step_stopped = asyncio.Barrier(3), asyncio.Event()
 
     async def think() -> None:
@@ -255,7 +256,7 @@ async def test_a_finished_script_interrupts_other_runs_but_not_their_effects(mon
     async def send() -> None:
         await all_running.wait()
         await step_stopped.wait()
-        sent.append("mail")
+        sent.set()
 
     @agent.task()
     async def other(ctx: Context, has_effect: bool) -> None:
@@ -270,7 +271,7 @@ async def test_a_finished_script_interrupts_other_runs_but_not_their_effects(mon
         handles = await other.map([True, False])
         await asyncio.to_thread(agent.run, own)
         assert [(await one.status()).name for one in handles] == ["READY", "READY"]
-    assert sent == ["mail"]
+    assert sent.is_set()
 
 
 @pytest.mark.slow

@@ -86,9 +86,16 @@ _NEW_SEQUENCE = {
 }
 _NO_HEARTBEATS = {"self.task.lease_ttl_ms / 3 / 1000": "3600"}
 _UNCHECKED = """
-@replaces("__init__", Agent)
-def __init__(old, agent, **options):
-    old(agent, on_change="rerun", **options)
+from agentnode.replay.strict.gate import Gate
+
+@replaces("judge_of", Gate)
+def judge_of(old, gate, scope):
+    return None
+"""
+_CHILD_FOR_EACH_ATTEMPT = """
+@replaces("call")
+def call(old, ctx, child, value):
+    return old(ctx, child, f"{value} {ctx._attempt}")
 """
 
 BUGS = (
@@ -293,8 +300,10 @@ BUGS = (
         r'in its second wait, but .* \["early", "early"\]',
         patch="""
         @replaces("wait")
-        def wait(old, ctx, signal, **options):
-            return old(ctx, signal, key=signal, **options)
+        async def wait(old, ctx, signal, **options):
+            if signal not in vars(ctx):
+                vars(ctx)[signal] = await old(ctx, signal, **options)
+            return vars(ctx)[signal]
         """,
     ),
     Bug(
@@ -304,7 +313,7 @@ BUGS = (
         patch="""
         @replaces("wait")
         async def wait(old, ctx, signal, **options):
-            for _ in range(ctx.attempt):
+            for _ in range(ctx._attempt):
                 with contextlib.suppress(WaitTimeoutError):
                     return await old(ctx, signal, **options)
             return "timeout"
@@ -335,11 +344,7 @@ BUGS = (
         "each attempt has a child of its own",
         "child-replay",
         'in the parent\'s next attempt, but .* reported "work"',
-        patch="""
-        @replaces("call")
-        def call(old, ctx, child, value):
-            return old(ctx, child, f"{value} {ctx.attempt}")
-        """,
+        patch=_UNCHECKED + _CHILD_FOR_EACH_ATTEMPT,
     ),
     Bug(
         "a failed child has an empty result",
