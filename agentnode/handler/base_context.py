@@ -19,7 +19,7 @@ from agentnode.base.ports import Gang, Handover
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.services import ContextServices, confirm
 from agentnode.base.spending import knows_its_step
-from agentnode.errors import InsideStepError, ReplayError, TaskCancelledError, TaskRestarting
+from agentnode.errors import InsideStepError, TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
 from agentnode.replay.calls.asides import note_key_read
@@ -84,17 +84,9 @@ class BaseContext:
 
     @property
     def attempt(self) -> int:
-        """1 for the first attempt. Outside a step, the handler can only log it."""
-        run = self._run
-        is_outside = not run.is_in_step() and run.is_in_handler
-        if is_outside and not (run.only_logs_attempt or run.has_legacy_journal):
-            run.break_with(
-                ReplayError(
-                    "the handler reads ctx.attempt outside a step, so a retry could take another"
-                    " path than the run has recorded. Read it inside a step or directly in a call"
-                    " that logs it, or retry a step with ctx.retrying"
-                )
-            )
+        """1 for the first attempt. A handler with durable calls can only log it outside a step."""
+        if not self._run.only_logs_attempt:
+            self._run.rules.checks.uses_claim("ctx.attempt")
         return self._read("attempt", self._attempt, 1)
 
     @attempt.setter

@@ -84,6 +84,11 @@ def has_cancelled(timer: Timer) -> bool:
     return not isinstance(timer, _Waiter) and timer.expired()
 
 
+def is_of_anyio(timer: Timer) -> bool:
+    """Return whether a timeout is the deadline of a cancel scope."""
+    return type(timer) is _Deadline
+
+
 def timers_of(work: Any) -> Iterator[Timer]:
     """Yield the timeouts. Callers store their positions, so the order must never change."""
     stacks: list[Any] = []

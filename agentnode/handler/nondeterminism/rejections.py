@@ -31,6 +31,14 @@ from agentnode.handler.nondeterminism.names import (
 from agentnode.handler.registry import Handler, Registry
 
 _CHECKPOINTS: Final = ("checkpoint", "checkpoint_json", "save_checkpoint")
+_CHECKPOINT: Final = (
+    "a checkpoint is used outside a step, in a handler with durable calls or durable output. Use it"
+    " inside a step, or start each round with ctx.restart"
+)
+_ATTEMPT: Final = (
+    "ctx.attempt is read outside a step, in a handler with durable calls or durable output. Read it"
+    " inside a step or directly in a call that logs it, or retry a step with ctx.retrying"
+)
 _BRANCHES: Final = (ast.If, ast.IfExp, ast.Match, ast.ExceptHandler)
 _SDK: Final = "agentnode.sdk."
 
@@ -82,11 +90,14 @@ class _Scan:
         self._application = Application(handler)
         self._seen: set[tuple[ast.AST, bool]] = set()
         self._checkpoints: list[_Site] = []
+        self._attempts: list[_Site] = []
         self._calls: list[_Site] = []
         self._is_patched = False  # a branch may only serve runs that began under the default rules
         if (entry := self._application.entry) is not None:
             self._visit(entry, in_step=False)
-            self._judge_checkpoints(entry, has_output=handler.durable_output)
+            has_output = handler.durable_output
+            self._judge_uses(self._checkpoints, _CHECKPOINT, entry, has_output=has_output)
+            self._judge_uses(self._attempts, _ATTEMPT, entry, has_output=has_output)
 
     def _add(self, site: _Site, text: str, *, is_certain: bool = True) -> None:
         is_certain = is_certain and not self._may_be_old_code(site)
@@ -110,11 +121,7 @@ class _Scan:
 
     def _visit_attribute(self, site: _Site, name: str) -> None:
         if name == "attempt" and not is_only_logged(site.node, site.function.parents):
-            self._add(
-                site,
-                "ctx.attempt is read outside a step. Read it inside a step or directly in a call"
-                " that logs it, or retry a step with ctx.retrying",
-            )
+            self._attempts.append(site)
         elif name in _CHECKPOINTS:
             self._checkpoints.append(site)
         elif name in DURABLE:
@@ -172,15 +179,16 @@ class _Scan:
             self.found.append(Rejection(f"{step.file}:{one.node.lineno}", text, is_certain))
         self._visit(step, in_step=True)
 
-    def _judge_checkpoints(self, entry: Function, *, has_output: bool) -> None:
-        """The two may be in different branches, unless the handler always executes one of them."""
-        if not self._checkpoints or not (self._calls or has_output):
+    def _judge_uses(
+        self, uses: list[_Site], text: str, entry: Function, *, has_output: bool
+    ) -> None:
+        """A use and a call may be in different branches, unless one of them is always executed."""
+        if not uses or not (self._calls or has_output):
             return
-        sites = (*self._checkpoints, *self._calls)
+        sites = (*uses, *self._calls)
         self._add(
-            self._checkpoints[0],
-            "a checkpoint is used outside a step, in a handler with durable calls or durable"
-            " output. Use it inside a step, or start each round with ctx.restart",
+            uses[0],
+            text,
             is_certain=has_output
             or any(one.function is entry and not one.is_conditional for one in sites),
         )

@@ -112,6 +112,7 @@ class Branches:
         self.thread = 0  # the handler's own, if it runs in one
         self.has_other_threads = False  # they have made a call
         self.events = 0  # counts the outcomes and cancellations that the handler has seen
+        self.finished = 0  # counts the branches outside steps that have ended uncancelled
         self._older_threads: list[threading.Thread] = []
         self._others: dict[asyncio.Task[Any], Branch] = {}
         self.frameworks: set[str] = set()  # packages whose tasks signal each other with events
@@ -232,7 +233,8 @@ class Branches:
         return branch
 
     def _ended(self, task: asyncio.Task[Any]) -> None:
-        self._others.pop(task, None)
+        if (branch := self._others.pop(task, None)) is not None and branch.hint != THREAD:
+            self.finished += not task.cancelled()
         self.on_activity()
 
     def calling(self) -> Branch:

@@ -5,7 +5,7 @@ Each class says where it departs from the strict rules."""
 from __future__ import annotations
 
 import asyncio
-import json
+import math
 from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any, Final, NoReturn
@@ -14,6 +14,7 @@ from agentnode.base.outcome import Failed, Outcome
 from agentnode.base.ports import JournalEntry
 from agentnode.errors import PermanentError
 from agentnode.interpreter.coroutines import is_inside
+from agentnode.interpreter.timers import Timer, is_of_anyio
 from agentnode.replay.execution import timeouts
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import Given
@@ -95,19 +96,15 @@ class ReaderFailures(StrictFailures):
     def effect_keys(self) -> EffectKeys:
         return _EffectsByKey(self._gate.past)
 
-    def fire_timeouts(self, visit: Visit) -> None:
-        if visit.turn is None or visit.slot.failure is None:
-            return  # the handler has already cancelled it
-        content = json.loads(visit.slot.failure.entry.outcome)
+    def _expired_timers(self, visit: Visit, content: Any) -> tuple[list[Timer], float]:
+        """The default rules let every other branch finish before a deadline of anyio."""
         if "expired" in content:
-            super().fire_timeouts(visit)
-            return
+            return super()._expired_timers(visit, content)
         names, timers = content["timeouts"], timeouts.enclosing(visit.caller)
         if self._may_have_other_names(visit):  # the timeouts then run their course
             names = list(timers) if len(names) == len(timers) else []
-        for name in names:
-            if name in timers and not timers[name].expired():
-                timers[name].reschedule(asyncio.get_running_loop().time())
+        expired = [timers[name] for name in names if name in timers]
+        return expired, math.inf if any(map(is_of_anyio, expired)) else 0
 
     def _may_have_other_names(self, visit: Visit) -> bool:
         """In Python 3.11, `wait_for` started a task, which counts in a timeout's name."""

@@ -73,7 +73,7 @@ class Gate:
         self._judges: dict[str, Judge] = {}
         self._visits: dict[Visit, None] = {}
         self._waiting: set[Visit] = set()
-        self._progress = 0
+        self._progress = self._pauses = 0
         self._watcher: asyncio.Task[None] | None = None
         self._ending: Turn | None = None  # while the handler's result waits
         self._remarks = itertools.count(1)
@@ -128,6 +128,21 @@ class Gate:
         judge.make(call)
         judge.end(call)
         self._changed()
+
+    def wait_for_branch(self, pause_s: float, then: Callable[[], None]) -> bool:
+        """Return whether a branch awaits something other than a durable call. If so, call `then`
+        after a pause, during which the replay does not count as stuck."""
+
+        def resume() -> None:
+            self._pauses -= 1
+            self._progress += 1
+            then()
+
+        if not self._branches.activity({one.task for one in self._visits}):
+            return False
+        self._pauses += 1
+        asyncio.get_running_loop().call_later(pause_s, self._run.order.when_quiet, resume)
+        return True
 
     def is_open_for(self, visit: Visit) -> bool:
         """Return whether a call needs no `hold`."""
@@ -241,7 +256,9 @@ class Gate:
                     await asyncio.to_thread(time.sleep, min(pause_s, _THREAD_PAUSE_S))
                 await self._run.order.drained()
                 self._run.check()
-                idle_s = idle_s + pause_s if progress == self._progress else 0.0
+                idle_s = (
+                    idle_s + pause_s if progress == self._progress and not self._pauses else 0.0
+                )
                 progress = self._progress
                 with self._lock:
                     for scope in list(self._judges) if idle_s else ():

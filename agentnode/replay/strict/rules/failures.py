@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -12,6 +13,7 @@ from typing import Any, Final
 
 from agentnode.base.outcome import Failed, Outcome, bounded
 from agentnode.interpreter.patches import future_of
+from agentnode.interpreter.timers import Timer
 from agentnode.replay.execution import timeouts
 from agentnode.replay.execution.branches import Branches
 from agentnode.replay.execution.escaping import child_in
@@ -37,6 +39,8 @@ _FINAL: Final = (
     " `with ctx.retrying(Retry(...)):`. To run it again now, undo any compensation, and use"
     " {retry}."
 )
+
+_MAX_DELAY_S: Final = 60.0  # of a replayed timeout
 
 
 class StrictFailures(Failures):
@@ -111,6 +115,8 @@ class StrictFailures(Failures):
         last = self.last_observed.get(visit.scope)
         after, began_after = "" if last is None else last.scope, visit.began_after is last
         self._cancellations[visit.slot] = {"after": after, "began_after": began_after}
+        if self._branches.finished:
+            self._cancellations[visit.slot]["finished"] = self._branches.finished
         self._branches.events += 1
         self._failure_of(visit).event = self._branches.events
         if (judge := visit.judge) is None or not judge.is_behind:
@@ -130,8 +136,8 @@ class StrictFailures(Failures):
         self, slot: Slot, timers: Sequence[str], expired: Sequence[str]
     ) -> dict[str, Any]:
         """`after` is the last call that the handler had observed, and `began_after` says whether
-        the cancelled call began after that. Timeouts are numbered from the outermost, because their
-        names depend on the version of Python."""
+        the cancelled call began after that. For `finished`, see `Branches`. Timeouts are numbered
+        from the outermost, because their names depend on the version of Python."""
         order = timeouts.outermost_first({*timers, *expired})
         return {
             **self._cancellations.pop(slot),
@@ -139,14 +145,27 @@ class StrictFailures(Failures):
             "caused_by": self.causes_of(slot, None),
         }
 
-    def fire_timeouts(self, visit: Visit) -> None:
+    def fire_timeouts(self, visit: Visit, waited_s: float = 0.0) -> None:
+        """Fire the timeouts that had cancelled a call. A branch that had finished before may still
+        be working after its last durable call, and its result would be lost."""
         if visit.turn is None or visit.slot.failure is None:
             return  # the handler has already cancelled it
+        timers, finished = self._expired_timers(visit, json.loads(visit.slot.failure.entry.outcome))
+        if timers and self._branches.finished < finished and waited_s < _MAX_DELAY_S:
+            pause_s = min(max(waited_s / 4, 0.01), 1.0)
+            again = functools.partial(self.fire_timeouts, visit, waited_s + pause_s)
+            if self._gate.wait_for_branch(pause_s, again):
+                return
+        for timer in timers:
+            if not timer.expired():
+                timer.reschedule(asyncio.get_running_loop().time())
+
+    def _expired_timers(self, visit: Visit, content: Any) -> tuple[list[Timer], float]:
+        """Return the timeouts that a cancellation names, and how many branches had finished."""
         timers = timeouts.enclosing(visit.caller)
         order = timeouts.outermost_first(timers)
-        for at in json.loads(visit.slot.failure.entry.outcome)["expired"]:
-            if at < len(order) and not timers[order[at]].expired():
-                timers[order[at]].reschedule(asyncio.get_running_loop().time())
+        expired = [timers[order[at]] for at in content["expired"] if at < len(order)]
+        return expired, content.get("finished", 0)
 
     async def _outlast_steps(self) -> None:
         """`gather` leaves its other steps running when one fails. Wait until their outcomes are

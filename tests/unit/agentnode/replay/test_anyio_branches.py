@@ -1,6 +1,7 @@
 """Handlers that use anyio: its deadlines in a replay, and its threads in virtual time."""
 
 import asyncio
+import contextlib
 import time
 
 import anyio
@@ -29,7 +30,8 @@ async def throttled_step(ctx, found):
 
 async def parsed_result(ctx, found):
     text = await ctx.step(str, "found")
-    found.append(await ctx.step(asyncio.sleep, 3, text))
+    await asyncio.sleep(3)
+    found.append(text)
 
 
 async def cancelled_later(ctx, found):
@@ -64,6 +66,21 @@ async def test_a_branch_keeps_what_it_had_found(cluster, lookup):
         await with_deadline(lambda: slow(ctx), lambda: lookup(ctx, found))
 
     assert await replayed(cluster, body) == ["found"]
+
+
+@pytest.mark.parametrize(("step_s", "expected"), [(1, ["found"]), (9, [])])
+async def test_an_asyncio_timeout_cancels_only_the_branches_that_it_had(cluster, step_s, expected):
+    async def lookup(ctx, found):
+        text = await ctx.step(asyncio.sleep, step_s, "found")
+        await asyncio.sleep(3)
+        found.append(text)
+
+    async def body(ctx, found):
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(10):
+                await asyncio.gather(slow(ctx), lookup(ctx, found))
+
+    assert await replayed(cluster, body) == expected
 
 
 async def test_replay_does_not_wait_for_the_deadline_of_a_single_call(cluster):

@@ -32,22 +32,32 @@ async def test_a_handler_logs_its_attempts(app, caplog):
     assert lines == ["attempt 1", "0 failed", "attempt 2", "1 failed", "retrying"]
 
 
+async def test_a_handler_without_durable_calls_may_use_its_attempt(app):
+    async def body(ctx):
+        if ctx.attempt == 1:
+            raise ConnectionError
+        return ctx.attempt
+
+    await app.deploy(body)
+    assert await app.result() == 2
+
+
 async def in_a_step(ctx):
     log.info(await ctx.step(act, f"try {ctx.attempt}"))
 
 
 async def in_a_variable(ctx):
     log.info(number := ctx.attempt)
-    return number
+    return await ctx.step(act, "a", number)
 
 
 async def in_a_branch(ctx):
-    if ctx.attempt > 1:
+    if ctx.attempt == 1:
         log.info(await ctx.step(act, "a"))
 
 
 async def in_a_condition(ctx):
-    log.info(ctx.attempt > 1 and await ctx.step(act, "a"))
+    log.info(ctx.attempt == 1 and await ctx.step(act, "a"))
 
 
 async def twice_in_a_line(ctx):
@@ -65,5 +75,5 @@ async def in_unknown_code(ctx):
 )
 async def test_any_other_use_ends_the_task(app, body):
     await app.deploy(body)
-    assert "reads ctx.attempt outside a step" in await app.error()
+    assert "uses ctx.attempt outside a step" in await app.error()
     assert world.ledger == []

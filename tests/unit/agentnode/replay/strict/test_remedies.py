@@ -75,11 +75,12 @@ async def coroutine(ctx, fixed):
         return await (ctx.step(fetch) if fixed else ctx.step(asyncio.shield, work))
 
 
-@following("Read it inside a step")
+@following("Use it inside a step")
 async def attempt(ctx, fixed):
     def read():
         return current_context().attempt
 
+    await ctx.now()
     return accept(await ctx.step(read) if fixed else ctx.attempt)
 
 

@@ -208,7 +208,7 @@ async def tokens():
 
 
 async def attempt(ctx):
-    return ctx.attempt
+    return ctx.attempt, await ctx.step(act, "a")
 
 
 MISTAKES = [
@@ -219,7 +219,7 @@ MISTAKES = [
     (in_effect, "effect 'k' changed its argument 'items'"),
     (before_a_timeout, "changed its argument 'items'"),
     *[(with_sibling(how), "changed its argument 'items'") for how in ("", "thread", "task")],
-    (attempt, "reads ctx.attempt outside a step"),
+    (attempt, "uses ctx.attempt outside a step"),
     (lambda ctx: ctx.step(act, "a", ctx.fencing_token), "ctx.fencing_token outside a step"),
     (lambda ctx: ctx.handover or ctx.step(act, "a"), "ctx.handover outside a step"),
     (lambda ctx: ctx.step(Decimal, "1.50"), "a value of type Decimal in it would not come back"),
