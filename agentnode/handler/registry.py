@@ -88,8 +88,8 @@ class Subscriber:
     _stored_name: StoredName | None = None
 
     async def name_in(self, client: Client) -> str:
-        """Return the subscription's name in a cluster, which a rename leaves unchanged. Raises
-        HeldBackError or CoordError."""
+        """Return the subscription's name, unless the subscriber is held back in this cluster.
+        Raises HeldBackError or CoordError."""
         return await self._stored_name(client) if self._stored_name else self.name
 
 

@@ -89,7 +89,6 @@ class Agent(_RegistryHolder):
                 " reports"
             )
         self.registry = Registry(version=version, on_change=on_change)
-        self.registry._owners.is_strict = True
         self.registry._middleware = checked_middleware(middleware)
         self.registry._record_inputs = checked_setting(record_inputs)
         self.registry._events_topic = checked_topic(events_topic)
@@ -290,17 +289,18 @@ class Agent(_RegistryHolder):
         durable_output: bool = False,
         **options: Unpack[FunctionOptions],
     ) -> Declaration:
-        """Run exactly one task for each message of a topic: `@agent.subscribe("orders")`.
+        """Run exactly one task for each message of a topic:
+
+            @agent.subscribe("orders", subscription="billing")
+            async def bill(order: Order) -> None: ...
 
         The function's argument is the message's value. A value that does not match its annotation
         becomes a dead letter. Messages with the same key run one at a time and in order, unless
         `ordered` is false.
 
-        `subscription` names the position in the topic, and defaults to the task's name, followed by
-        `@QUEUE` outside the default queue. A new subscription starts at the oldest retained
-        message, or with `from_end` at the next one. A function that is renamed with `aliases` keeps
-        its subscription. To move it to another queue, pass the old name as `subscription`. A
-        strict agent must always pass it. The other options are those of `task`.
+        `subscription` is required, and names the position in the topic. Keep it when you rename or
+        move the function. A new subscription starts at the oldest retained message, or with
+        `from_end` at the next one. The other options are those of `task`.
         """
         check_subscription(topic, subscription, ordered, options)
         task = self.task(
@@ -315,7 +315,7 @@ class Agent(_RegistryHolder):
         def add(function: Callable[..., Any]) -> Any:
             declared = task(function)
             owner = declared._as_owner(SUBSCRIPTION, topic, subscription)
-            names = topic, owner.default
+            names = topic, subscription
             if self.registry._declarations.is_taken("subscriber", names):
                 raise ValueError(f"two tasks use subscription {names[1]!r} of topic {topic!r}")
             subscriber = declared.as_subscriber(*names, ordered=ordered, from_end=from_end)
@@ -361,17 +361,16 @@ class Agent(_RegistryHolder):
         """Run a task or workflow on a schedule. Put this above its decorator; a plain function
         becomes a task.
 
-            @agent.schedule("0 3 * * *", tz="Europe/Berlin", overlap="skip")
+            @agent.schedule("0 3 * * *", name="nightly", tz="Europe/Berlin", overlap="skip")
             @agent.task()
             async def nightly(ctx: Context) -> None: ...
 
-        `name` defaults to that of the task or workflow, and each run gets `args` and `kwargs`. For
-        the other options, see `client.schedules.put`. Raises ValueError for a bad expression.
+        `name` is required. Keep it when you rename or move the function. Each run gets `args` and
+        `kwargs`. For the other options, see `client.schedules.put`. Raises ValueError for a bad
+        expression.
 
-        Each worker stores the schedule when it starts, which neither resets nor resumes it. A task
-        that is renamed with `aliases` keeps its schedule and its name. To move it to another queue,
-        pass that `name`. A strict agent must always pass it. Removing the decorator does not delete
-        the schedule: use `coord schedule delete`.
+        Each worker stores the schedule when it starts, which neither resets nor resumes it.
+        Removing the decorator does not delete the schedule: use `coord schedule delete`.
         """
         arguments = (args, kwargs or {})
         return ScheduleDeclaration(

@@ -3,24 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 import re
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import starmap
 from typing import Final, NamedTuple
 
 from agentnode.handler.nondeterminism.rejections import rejections_in
 from agentnode.handler.nondeterminism.scan import findings_in
 from agentnode.handler.registry import Registry
-from agentnode.interpreter.functions import place_of
 from agentnode.offline.in_release import Finding, Request, check_in_release
 from agentnode.offline.keeping import NotKeptError, Plan, plan_for
 from agentnode.offline.preview import Preview, Verdict, preview
-from agentnode.ownership.declared import Declared
 from agentnode.releases.archive import UnusableError
 from agentnode.releases.preview import Fallbacks
 from agentnode.replay.choosing import shows_strict_rules
@@ -219,13 +215,10 @@ class Check:
 
     async def _check_owners(self) -> bool:
         """Return whether a declaration may be moving to another queue."""
-        found = await self.registry._owners.preview(self.client)
-        held, left, possible_moves, former_queues, unnamed = found
-        self.report.warnings += starmap(_unnamed_warning, unnamed.items())
-        self.report.held_back += map(str, held)
+        held, left, former_queues = await self.registry._owners.preview(self.client)
+        self.report.held_back += held
         if not held:
             self.report.warnings += [f"{one.message}. {one.advice}" for one in left]
-            self.report.warnings += possible_moves
         for queue in sorted(former_queues.difference(self.queues)):
             if task_id := await self._first_run_in(queue):
                 self.report.warnings.append(
@@ -233,7 +226,7 @@ class Check:
                     f" not move. Check them with {cited('', ('--queues', queue))}, and keep a"
                     " worker on that queue until they have finished"
                 )
-        return bool(held or possible_moves or former_queues)
+        return bool(held or former_queues)
 
     async def _first_run_in(self, queue: str) -> str:
         """Mailbox agents do not count, because they move by themselves."""
@@ -441,12 +434,3 @@ def _cannot_continue(release: str, problem: str) -> str:
 
 def _unreadable(error: Exception) -> Preview:
     return Preview("undecided", f"the run cannot be read: {error}")
-
-
-def _unnamed_warning(one: Declared, name: str) -> str:
-    file, line = place_of(inspect.unwrap(one.code))
-    place = f"{file}:{line}: " if file else ""
-    return (
-        f"{place}strict=True would reject this: the {one.kind.word} of {one.function!r} does not"
-        f" name its stored data. Pass {one.kind.option}={name!r} to {one.kind.declared_by}"
-    )

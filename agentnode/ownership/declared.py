@@ -19,17 +19,21 @@ _SIBLINGS: Final = 8
 
 @dataclass(frozen=True)
 class Declared:
-    """`function` is the name of a task or workflow. `explicit` is the name that the declaration
-    gives its data, if any. See `Owner` for the other fields."""
+    """`function` is the name of a task or workflow, and `name` is that of its data. See `Owner`
+    for the other fields. Raises TypeError without a `name`."""
 
     kind: Kind
     scope: str
     function: str
     queue: str
-    explicit: str
+    name: str
     code: Callable[..., Any] = field(compare=False)
     aliases: tuple[str, ...] = field(default=(), compare=False)
     settings: str = field(default="", compare=False)
+
+    def __post_init__(self) -> None:
+        if not self.name:
+            raise TypeError(self._missing_name())
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -37,27 +41,28 @@ class Declared:
         return self.function, *self.aliases
 
     @property
-    def default(self) -> str:
-        """The name of its data if it has no predecessor."""
-        return self.explicit or self.kind.default_name(self.scope, self.function, self.queue)
+    def default_name(self) -> str:
+        """The name that 0.9.0 gave the data of a declaration that passed none."""
+        return self.kind.default_name(self.scope, self.function, self.queue)
 
-    def as_owner(self, name: str, tasks: Collection[str]) -> Owner:
+    def as_owner(self, tasks: Collection[str]) -> Owner:
         """Return its entry in the record. `tasks` has the names of its application's tasks."""
         siblings = sorted(digest(one) for one in tasks if one != self.function)[:_SIBLINGS]
         marks = *self._marks, " ".join(siblings), self.settings
-        names = self.kind.word, self.scope, name, self.function, self.queue
-        return Owner(*names, *marks, is_explicit=bool(self.explicit))
+        names = self.kind.word, self.scope, self.name, self.function, self.queue
+        return Owner(*names, *marks, is_explicit=True)
 
-    def resembles(self, former: Owner, tasks: Collection[str]) -> bool:
-        """Return whether a recorded owner in one of this application's queues is from an earlier
-        deploy of it: it has the same module, the same code, or the same other tasks."""
-        module, body = self._marks
-        has_module = former.module == module and not _is_foreign(former, tasks)
-        return has_module or former.body == body or _has_siblings(former, tasks)
-
-    def has_code_of(self, other: Owner) -> bool:
-        """Return whether a recorded owner has the same module and code."""
-        return (other.module, other.body) == self._marks
+    def _missing_name(self) -> str:
+        kind = self.kind
+        text = (
+            f"the {kind.word} of {self.function!r} must name its stored data. To upgrade from"
+            f" 0.9.0, pass {kind.option}={self.default_name!r} to {kind.declared_by}: that was its"
+            " default name, so it keeps its data. A new application can use that name too"
+        )
+        if self.aliases:
+            former = kind.default_name(self.scope, self.aliases[0], self.queue)
+            text += f". If the data began under {self.aliases[0]!r}, pass {kind.option}={former!r}"
+        return f"{text}. If this code runs for several queues, give each a different name"
 
     @cached_property
     def _marks(self) -> tuple[str, str]:
@@ -69,7 +74,8 @@ class Declared:
 def is_of_application(
     former: Owner, tasks: Collection[str], queues: Collection[str], modules: Collection[str]
 ) -> bool:
-    """Like `Declared.resembles`, for an application that may have no such declaration left."""
+    """Return whether a recorded owner is from an earlier deploy of the application that has these
+    tasks, queues and modules."""
     has_code = former.function in tasks or _has_siblings(former, tasks)
     has_module = former.module in modules and not _is_foreign(former, tasks)
     return former.queue in queues and (has_module or has_code)

@@ -238,10 +238,10 @@ class TaskFunction(Generic[P, R]):
         """An agent replaces this with its own."""
         return Owners((), is_versioned=False)
 
-    def _as_owner(self, kind: Kind, scope: str, explicit: str) -> Declared:
-        """Describe this function as the owner of stored data."""
+    def _as_owner(self, kind: Kind, scope: str, name: str) -> Declared:
+        """Describe this function as the owner of the data `name`. Raises TypeError without one."""
         queue = self._options["queue"]
-        return Declared(kind, scope, self.name, queue, explicit, self.function, self._aliases)
+        return Declared(kind, scope, self.name, queue, name, self.function, self._aliases)
 
     def as_subscriber(self, topic: str, name: str, *, ordered: bool, from_end: bool) -> Subscriber:
         """Describe the tasks that a subscription starts. Raises TypeError if this function cannot

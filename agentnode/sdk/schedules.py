@@ -69,9 +69,9 @@ class ScheduleDeclaration:
         """Declare the schedule, and return its task or workflow."""
         if not isinstance(function, TaskFunction | WorkflowFunction):
             function = self._as_task(function)
-        name, (args, kwargs) = self._name or function.name, self._arguments
+        name, owner, (args, kwargs) = self._name, self._owner(function), self._arguments
         if self._registry._declarations.is_taken("schedule", name):
-            raise ValueError(f"two schedules are named {name!r}: pass name=... to one of them")
+            raise ValueError(f"two schedules are named {name!r}: rename one of them")
         try:
             target = function.as_scheduled(*args, **kwargs)
         except TypeError as error:
@@ -79,7 +79,8 @@ class ScheduleDeclaration:
         task: TaskSpec | None = target.get("task")
         check_options("@agent.schedule", task or {}, f"schedule {name!r}: ")
 
-        stored_name = self._registry._owners.add(self._owner(function, target))
+        payload = target["input"] if task is None else task.payload
+        stored_name = self._registry._owners.add(replace(owner, settings=self._settings(payload)))
 
         async def put(client: Client) -> str:
             version, stored = self._registry.app_version, await stored_name(client)
@@ -91,21 +92,15 @@ class ScheduleDeclaration:
         self._registry._declared("schedule", name, function.name)
         return function
 
-    def _owner(
-        self,
-        function: TaskFunction[..., Any] | WorkflowFunction[..., Any],
-        target: Mapping[str, Any],
-    ) -> Declared:
+    def _owner(self, function: TaskFunction[..., Any] | WorkflowFunction[..., Any]) -> Declared:
         """A workflow has no queue, so that of its agent stands in."""
         if isinstance(function, TaskFunction):
-            owner, payload = function._as_owner(SCHEDULE, "", self._name), target["task"].payload
-        else:
-            owner = Declared(
-                SCHEDULE, "", function.name, self._queue, self._name, function.function
-            )
-            payload = target["input"]
+            return function._as_owner(SCHEDULE, "", self._name)
+        return Declared(SCHEDULE, "", function.name, self._queue, self._name, function.function)
+
+    def _settings(self, payload: object) -> str:
         timing = [self._cron, *(str(self._options.get(one)) for one in ("tz", "every_ms"))]
-        return replace(owner, settings=digest(ascii([timing, payload])))
+        return digest(ascii([timing, payload]))
 
 
 def _check(cron: object, options: ScheduleOptions) -> None:
@@ -114,7 +109,8 @@ def _check(cron: object, options: ScheduleOptions) -> None:
 
     if not isinstance(cron, str):
         raise TypeError(
-            'write @agent.schedule("0 3 * * *") or @agent.schedule(every_ms=minutes(5))'
+            'write @agent.schedule("0 3 * * *", name=...) or'
+            " @agent.schedule(every_ms=minutes(5), name=...)"
         )
     known = ScheduleOptions.__annotations__
     if unknown := options.keys() - known.keys():

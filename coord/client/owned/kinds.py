@@ -1,4 +1,4 @@
-"""The kinds of stored data that are named after a function: how each is named, found and deleted.
+"""The kinds of stored data that belong to a declaration: how each is found and deleted.
 Everything else about ownership is the same for all of them."""
 
 from __future__ import annotations
@@ -23,11 +23,10 @@ class Kind:
     declared_by: str
     option: str
     harm: str  # what a declaration does if it starts without its predecessor's data
-    is_shared = False  # functions of the same name in two queues need explicit names
     is_partial = False  # a process may declare only some of its application's
 
     def default_name(self, scope: str, function: str, queue: str) -> str:
-        """Return the name of a function's data, unless it has taken over another's."""
+        """Return the name that 0.9.0 gave a function's data if its declaration passed none."""
         raise NotImplementedError
 
     def find(self, client: Client, scope: str, names: Collection[str]) -> AsyncIterator[Owner]:
@@ -50,7 +49,6 @@ class Kind:
 class _Subscriptions(Kind):
     word, option, harm = "subscription", "subscription", "handle old messages again"
     declared_by = "@agent.subscribe"
-    is_shared = True
 
     def default_name(self, scope: str, function: str, queue: str) -> str:
         return function if queue == "default" else f"{function}@{queue}"
@@ -85,7 +83,6 @@ class _Subscriptions(Kind):
 class _Schedules(Kind):
     word, option, harm = "schedule", "name", "run alongside it, and ignore its pause"
     declared_by = "@agent.schedule"
-    is_shared = True
 
     def default_name(self, scope: str, function: str, queue: str) -> str:
         return function

@@ -27,10 +27,10 @@ class Owner(NamedTuple):
     function: str
     queue: str
     module: str = ""
-    body: str = ""  # a digest of the function's code
+    body: str = ""  # a digest of the function's code, which only workers of 0.9.0 compare
     siblings: str = ""  # digests of some other tasks' names, separated by spaces
     settings: str = ""  # a digest of a schedule's timing and arguments
-    is_explicit: bool = False  # the declaration spells out `name`
+    is_explicit: bool = False  # the declaration passes `name`, which 0.9.0 did not require
     is_dropped: bool = False  # the application's latest code no longer declares it
 
 
@@ -64,7 +64,7 @@ async def read_record(client: Client) -> Record | None:
 
 
 def _owners_in(value: bytes) -> Sequence[Owner]:
-    """An unreadable record counts as empty: without one, every doubt holds a declaration back."""
+    """An unreadable record counts as empty: every declaration finds its data by its name."""
     with suppress(ValueError, TypeError, LookupError, RecursionError):
         owners = [Owner(*row[: len(Owner._fields)]) for row in json.loads(value)["owners"]]
         if all(isinstance(text, str) for one in owners for text in one[:-2]):
@@ -77,7 +77,7 @@ async def write_record(client: Client, record: Record) -> None:
     another process has replaced it."""
     owners = list(record.owners)
     if (excess := len(owners) - _MAX_OWNERS) > 0:
-        # A declaration that spells out its name finds its data without a record.
+        # For the other entries, the record may be the only link from a function to its data.
         evicted = set(sorted(owners, key=lambda one: not one.is_explicit)[:excess])
         owners = [one for one in owners if one not in evicted]
     if not record.offset:

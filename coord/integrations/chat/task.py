@@ -52,9 +52,8 @@ def chat_task(
     The handler gets the last `history` turns. A conversation is deleted `expire_after_ms` after
     its last message, by default never. The other options are those of `Agent.task`.
 
-    Conversations are stored in the topics `chat/NAME/ID`. `conversations` sets NAME, which defaults
-    to QUEUE/TASK. A task that is renamed with `aliases` keeps them. To move it to another queue,
-    pass the old NAME. A strict agent must always pass `conversations`.
+    Conversations are stored in the topics `chat/NAME/ID`. `conversations` is required, and sets
+    NAME. Keep it when you rename or move the function.
     """
     if not isinstance(agent, Agent):
         raise TypeError("write the decorator with an agentnode.Agent: @chat_task(agent)")
@@ -121,7 +120,7 @@ class Chat:
     async def _topic(self, ctx: Context, name: str) -> str:
         """Raises HeldBackError, which returns the task to its queue without using an attempt."""
         if is_from_file(ctx):
-            return f"chat/{self.stored_name.declared.default}/{name}"
+            return f"chat/{self.stored_name.declared.name}/{name}"
         return f"chat/{await self.stored_name(ctx.client, is_preview=is_offline(ctx))}/{name}"
 
     async def open(self, client: Client, name: str) -> Conversation:

@@ -69,18 +69,16 @@ def webhook_app(
     return `Start`, `Send`, `Signal` or None. To rotate the `secret`, pass a list of both.
     `max_body_bytes` defaults to 25 MiB for GitHub, and to 1 MiB for the others.
 
-    Delivery IDs are kept for 7 days in the topic `webhook/NAME`. A function needs a `name`; for a
-    task, it defaults to PROVIDER/QUEUE/TASK, and stays the same if the task is renamed with
-    `aliases`. To move the task to another queue, pass the old name. The task of a strict agent
-    always needs a `name`. The endpoint connects as `agent` does, or else as the task's agent, or to
-    COORD_ENDPOINTS."""
+    Delivery IDs are kept for 7 days in the topic `webhook/NAME`. `name` is required. Keep it when
+    you rename or move the task. The endpoint connects as `agent` does, or else as the task's agent,
+    or to COORD_ENDPOINTS."""
     if provider not in SCHEMES:
         raise ValueError(f"provider must be one of {', '.join(SCHEMES)}, not {provider!r}")
     owner = None
     if isinstance(task, TaskFunction):
         check_takes_event(task)
         owner = task._as_owner(RECEIPTS, provider, name or "")
-        name = owner.default
+        name = owner.name
     elif not callable(task) or hasattr(task, "start"):
         raise TypeError(f"webhook_app takes a task, or a function of the event, not {task!r}")
     elif not name:
