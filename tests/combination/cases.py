@@ -12,10 +12,6 @@ _POSITIONS = {name: position for position, name in enumerate(PARTS)}
 _MOST_FEATURES = 6
 # These features get cases of their own, at the end.
 LONG_FEATURES = frozenset({"lock", "workspace"})
-# A cache hit would skip the write. The default rules warn about that, and a strict run stops.
-IMPOSSIBLE_TRIPLES = [
-    {"strict", cache, write} for cache in ("cache", "hit") for write in ("effect", "transaction")
-]
 # The pairs that had a fault in a release.
 RELEASED_FAULTS = (
     "hedge+commit",
@@ -39,9 +35,7 @@ def _conflict(one: str, other: str) -> bool:
 
 
 def is_possible(names: Iterable[str]) -> bool:
-    names = set(names)
-    has_conflict = any(itertools.starmap(_conflict, itertools.combinations(names, 2)))
-    return not has_conflict and not any(map(names.issuperset, IMPOSSIBLE_TRIPLES))
+    return not any(itertools.starmap(_conflict, itertools.combinations(set(names), 2)))
 
 
 def covered_by(names: Iterable[str], size: int) -> set[tuple[str, ...]]:
@@ -57,15 +51,13 @@ def covered_by(names: Iterable[str], size: int) -> set[tuple[str, ...]]:
 
 @functools.cache
 def covering(size: int) -> list[str]:
-    """Start each case with a missing combination, and greedily add the parts that cover most.
-    Every second case is strict, if its first parts allow that."""
+    """Start each case with a missing combination, and greedily add the parts that cover most."""
     wanted = [one for one in itertools.combinations(PARTS, size) if is_possible(one)]
     wanted.sort(key=lambda one: (not LONG_FEATURES.isdisjoint(one), len(FEATURES.keys() & one)))
     missing, cases = set(wanted), []
     for seed in wanted:
         if seed in missing:
-            is_strict = len(cases) % 2 and is_possible([*seed, "strict"])
-            names = _completed(seed, ["strict"] * is_strict, missing)
+            names = _completed(seed, missing)
             missing -= covered_by(names, size)
             cases.append("+".join(in_order(names)))
     return cases
@@ -73,14 +65,13 @@ def covering(size: int) -> list[str]:
 
 @functools.cache
 def sample() -> list[str]:
-    """Return a few cases of `covering(2)` that run every part under both kinds of rules, and
-    every pair that had a fault in a release."""
+    """Return a few cases of `covering(2)` that run every part, and every pair that had a fault in
+    a release."""
     faulty = {in_order(pair.split("+")) for pair in RELEASED_FAULTS}
 
     def uses(case: str) -> set[tuple]:
         names = case.split("+")
-        parts = {(name, "strict" in names) for (name,) in covered_by(names, 1)}
-        return parts | (covered_by(names, 2) & faulty)
+        return covered_by(names, 1) | (covered_by(names, 2) & faulty)
 
     used_by = {case: uses(case) for case in covering(2)}
     missing, cases = set().union(*used_by.values()), []
@@ -90,8 +81,8 @@ def sample() -> list[str]:
     return cases
 
 
-def _completed(seed: tuple[str, ...], more: list[str], missing: set[tuple[str, ...]]) -> list[str]:
-    names = list(in_order([*seed, *more]))
+def _completed(seed: tuple[str, ...], missing: set[tuple[str, ...]]) -> list[str]:
+    names = list(in_order(seed))
 
     def gain(*added: str) -> int:
         covered = covered_by([*names, *added], len(seed))

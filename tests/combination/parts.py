@@ -11,7 +11,7 @@ from tests.combination.world import MAX_ATTEMPTS, Answer, Call, Order, Run
 
 def left_out(observer):
     """Return a reference through which a step may use and change an object of the trial. To a
-    strict run, it is a library's object, like a client, and so no part of the step's data."""
+    run, it is a library's object, like a client, and so no part of the step's data."""
     return weakref.ref(observer)
 
 

@@ -27,10 +27,6 @@ class Program:
         for part in *self.features, trial.origin:
             part.declare(self)
 
-    def named(self, **option: str) -> dict[str, str]:
-        """Return the option that names stored data, if the agent is strict and so needs it."""
-        return option if self.trial.has("strict") else {}
-
     def handler(self):
         async def work(ctx: Context, order: Order) -> Result[Answer]:
             return await self.serve(ctx, order)

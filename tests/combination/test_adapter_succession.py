@@ -19,20 +19,16 @@ from tests.support.extras import needs_extra
 pytestmark = pytest.mark.slow
 
 ADAPTERS = ("subgraph", "langgraph", "pydantic_ai", "openai_agents")
-SAMPLE = {
-    ("langgraph", "lock", True),
-    ("pydantic_ai", "key", True),
-    ("openai_agents", "lock", False),
-}
+SAMPLE = {("langgraph", "lock"), ("pydantic_ai", "key"), ("openai_agents", "lock")}
 
 
-async def late_calls(name: str, guard: str, *, strict: bool) -> list:
+async def late_calls(name: str, guard: str) -> list:
     """Return the agent's model calls that ended after the next holder had begun."""
     needs_extra("langgraph", "openai-agents", "pydantic-ai")
     with without_collections():  # or every later full collection would scan the frameworks
         from tests.combination import adapters
 
-    agent, model = Agent(strict=strict), Model(lambda: round(cluster.now.timestamp() * 1_000))
+    agent, model = Agent(), Model(lambda: round(cluster.now.timestamp() * 1_000))
     adapter, entries = adapters.ADAPTERS[name](SimpleNamespace(model=model)), []
     options = {"concurrency_key": "k"} if guard == "key" else {}
 
@@ -71,14 +67,14 @@ async def late_calls(name: str, guard: str, *, strict: bool) -> list:
 
 
 @pytest.mark.parametrize(
-    ("name", "guard", "strict"),
+    ("name", "guard"),
     [
         pytest.param(*row, marks=() if row in SAMPLE else pytest.mark.long)
-        for row in product(ADAPTERS, ("lock", "key"), (False, True))
+        for row in product(ADAPTERS, ("lock", "key"))
     ],
 )
-async def test_an_agent_has_stopped_before_the_next_holder_begins(name, guard, strict):
-    assert await late_calls(name, guard, strict=strict) == []
+async def test_an_agent_has_stopped_before_the_next_holder_begins(name, guard):
+    assert await late_calls(name, guard) == []
 
 
 @pytest.mark.parametrize(
@@ -90,4 +86,4 @@ async def test_an_agent_has_stopped_before_the_next_holder_begins(name, guard, s
 )
 async def test_a_holder_that_begins_too_early_is_caught(guard, function, monkeypatch):
     monkeypatch.setattr(function, lambda *_: ())
-    assert await late_calls("langgraph", guard, strict=True)
+    assert await late_calls("langgraph", guard)

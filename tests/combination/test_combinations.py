@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.combination.cases import covering, in_order, is_possible, sample
+from tests.combination.cases import covering, sample
 from tests.combination.catalog import ORIGINS
 from tests.combination.verdict import judge
 
@@ -26,13 +26,12 @@ PAIRS = [
 PAIRS += [
     pytest.param(case, marks=pytest.mark.slow)
     for case in (
-        "submit+approval+lock+strict+deploy",
+        "submit+approval+lock+deploy",
         "child+lock+middleware+restore",
-        "submit+lock+strict+revive",
-        "child+approval+strict+workspace+deploy",
+        "submit+lock+revive",
+        "child+approval+workspace+deploy",
     )
 ]
-SWITCHED = [set(case.split("+")) ^ {"strict"} for case in REGRESSIONS + covering(2)]
 
 
 @pytest.mark.slow
@@ -41,13 +40,6 @@ async def test_pairs(case):
     verdict = await judge(case)
     if not verdict.passed:
         pytest.fail(verdict.report(), pytrace=False)
-
-
-@pytest.mark.slow
-@pytest.mark.long
-@pytest.mark.parametrize("case", ["+".join(in_order(one)) for one in SWITCHED if is_possible(one)])
-async def test_pairs_under_the_other_rules(case):
-    await test_pairs(case)
 
 
 @pytest.mark.slow
@@ -74,11 +66,11 @@ def test_triples(origin):
         "mailbox+effect+budget+send+crash",
         "subscriber+ordered+effect+rename",
         "mailbox+transaction+middleware+restore",
-        "child+budget+effect+retrying+strict+crash",
-        "subscriber+ordered+retrying+strict+transaction+rename",
-        "submit+lock+strict+deploy",
+        "child+budget+effect+retrying+crash",
+        "subscriber+ordered+retrying+transaction+rename",
+        "submit+lock+deploy",
         "child+approval+lock+restore",
-        "submit+strict+workspace+deploy",
+        "submit+workspace+deploy",
     ],
 )
 async def test_a_thousand_runs_in_flight(case):

@@ -5,13 +5,7 @@ from itertools import combinations
 
 import pytest
 
-from tests.combination.cases import (
-    IMPOSSIBLE_TRIPLES,
-    RELEASED_FAULTS,
-    covering,
-    is_possible,
-    sample,
-)
+from tests.combination.cases import RELEASED_FAULTS, covering, sample
 from tests.combination.catalog import EVENTS, FEATURES, ORIGINS, PARTS
 from tests.combination.trial import Trial
 from tests.combination.verdict import judge
@@ -25,7 +19,7 @@ def uncovered(cases, size):
 
     def is_wanted(names):
         has_two = any(len(names & kind.keys()) > 1 for kind in (ORIGINS, EVENTS))
-        return not has_two and not any(map(names.issuperset, [*IMPOSSIBLE, *IMPOSSIBLE_TRIPLES]))
+        return not has_two and not any(map(names.issuperset, IMPOSSIBLE))
 
     def disabled(names, among):
         return {name for name in names if PARTS[name].disabled_by.keys() & among}
@@ -43,18 +37,9 @@ def test_every_possible_combination_is_covered(size):
     assert uncovered(covering(size)[:-1], size) != []
 
 
-def test_every_part_runs_under_both_kinds_of_rules():
-    cases = [set(case.split("+")) for case in covering(2)]
-    assert set().union(*(one for one in cases if "strict" not in one)) == PARTS.keys() - {"strict"}
-    assert 0.4 < sum("strict" in one for one in cases) / len(cases) < 0.6
-
-
-def test_the_sample_has_every_part_under_the_rules_that_allow_it():
+def test_the_sample_has_every_part():
     cases = [set(case.split("+")) for case in sample()]
-    default = set().union(*(one for one in cases if "strict" not in one))
-    strict = set().union(*(one for one in cases if "strict" in one))
-    assert default == PARTS.keys() - {"strict"}
-    assert strict == {name for name in PARTS if is_possible([name, "strict"])}
+    assert set().union(*cases) == PARTS.keys()
     for pair in RELEASED_FAULTS:
         assert any(one.issuperset(pair.split("+")) for one in cases), pair
 
@@ -84,18 +69,11 @@ async def test_an_impossible_pair_is_refused(origin, feature):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("features", "refusal"),
-    [
-        ("notebook", "changed its argument 'notebook'"),
-        ("cache+effect", "a cache hit skips it"),
-        ("cache+transaction", "a cache hit skips it"),
-    ],
-)
-async def test_a_strict_run_refuses_what_is_impossible(features, refusal):
-    trial = Trial(f"submit+{features}+strict+crash")
+@pytest.mark.parametrize("write", ["effect", "transaction"])
+async def test_a_cached_task_may_not_write(write):
+    trial = Trial(f"submit+cache+{write}+crash")
     async with trial.finished():
-        assert refusal in trial.tasks[trial.runs[0].root].last_error
+        assert "a cache hit skips it" in trial.tasks[trial.runs[0].root].last_error
 
 
 @pytest.mark.slow

@@ -27,7 +27,7 @@ def shop(*, is_new: bool = False, counts_safely: bool = True) -> Agent:
     async def describe(ctx: Context, item: str, aspect: str) -> str:
         return await ctx.step(model.ask, f"the {aspect} of {item}")
 
-    @agent.subscribe("orders", retry=Retry(5))
+    @agent.subscribe("orders", subscription="sell", retry=Retry(5))
     async def sell(ctx: Context, order: tuple[str, str]) -> None:
         serial = await ctx.request("stock/main", order[1], returns=int, timeout_ms=hours(1))
         aspects = ["price", "weight"]

@@ -15,7 +15,7 @@ import pytest
 from agentnode import current_context, days
 from agentnode.handler.admission import Admission
 from coord.client import Budget, TaskState
-from tests.combination.cases import in_order, is_possible
+from tests.combination.cases import in_order
 from tests.combination.catalog import FEATURES, ORIGINS
 from tests.combination.parts import Feature
 from tests.combination.trial import Trial
@@ -209,14 +209,8 @@ async def waiting_is_free(case: str, kind: str) -> list[str]:
 
 
 def _rows(variants: tuple[str, ...]) -> list[tuple[str, str]]:
-    """Pair each origin and each feature with each variant. Every second row is strict."""
-    parts = [one for one in (*ORIGINS, *FEATURES) if one != "strict"]
-    rows = []
-    for (column, variant), (line, part) in product(enumerate(variants), enumerate(parts)):
-        names = [part] if part in ORIGINS else ["submit", part]
-        is_strict = (line + column) % 2 and is_possible([*names, "strict"])
-        rows.append(("+".join(names + ["strict"] * is_strict), variant))
-    return rows
+    """Pair each origin and each feature with each variant."""
+    return list(product([*ORIGINS, *(f"submit+{one}" for one in FEATURES)], variants))
 
 
 def _sampled(rows: list[tuple[str, ...]], *sample: tuple[str, ...]) -> list:
@@ -226,16 +220,16 @@ def _sampled(rows: list[tuple[str, ...]], *sample: tuple[str, ...]) -> list:
 
 PAUSED = _sampled(
     [("+".join(row),) for row in _rows(ADAPTERS)],
-    ("chat+strict+langgraph",),
+    ("chat+langgraph",),
     ("mailbox+subgraph",),
-    ("child+strict+pydantic_ai",),
+    ("child+pydantic_ai",),
     ("submit+openai_agents",),
 )
 WAITING = _sampled(
-    [(f"{a}+{b}", "person") for a, b in product(("submit", "chat+strict"), ADAPTERS)]
-    + [(f"submit+strict+{one}", "budget") for one in ADAPTERS]
+    [(f"{a}+{b}", "person") for a, b in product(("submit", "chat"), ADAPTERS)]
+    + [(f"submit+{one}", "budget") for one in ADAPTERS]
     + _rows(WAITS),
-    ("submit+workspace+strict", "budget"),
+    ("submit+workspace", "budget"),
     ("mailbox", "pause"),
     ("submit+langgraph", "person"),
 )

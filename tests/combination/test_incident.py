@@ -1,4 +1,4 @@
-"""Every law holds while the model returns HTTP 500 to strict tasks that have no retry policy."""
+"""Every law holds while the model returns HTTP 500 to tasks that have no retry policy."""
 
 import asyncio
 
@@ -11,9 +11,9 @@ from tests.combination.verdict import judge
 
 pytestmark = pytest.mark.slow
 
-# This event is not in the catalog, because it is possible only under the strict rules.
-CASES = sorted({one.rpartition("+")[0] for one in covering(2) if "strict" in one.split("+")})
-QUICK = ["child+budget+effect+strict", "mailbox+output+strict"]
+# This event is not in the catalog, because it runs every case without the usual retry policy.
+CASES = sorted({one.rpartition("+")[0] for one in covering(2)})
+QUICK = ["child+budget+effect", "mailbox+output"]
 
 
 class Incident(Event):
@@ -48,5 +48,5 @@ async def test_no_run_dies(case):
 
 async def test_runs_die_if_the_error_is_not_recognized(monkeypatch):
     monkeypatch.setattr("agentnode.runners.incidents.is_incident", lambda error: False)
-    verdict = await judge("submit+strict+incident")
+    verdict = await judge("submit+incident")
     assert verdict.broken

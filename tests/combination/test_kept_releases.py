@@ -1,6 +1,6 @@
 """A deploy that no run in flight fits, for workers that keep releases, and one that all runs
-fit, for workers that pin them, also as the fix for a dead run. These need the strict rules and
-workers of their own, so they are not a part of the catalog."""
+fit, for workers that pin them, also as the fix for a dead run. These need workers of their own,
+so they are not a part of the catalog."""
 
 from itertools import product
 
@@ -70,7 +70,7 @@ class RetryLatest(Retry):
 def cases(event="deploy"):
     for origin in ORIGINS:
         for feature in [one for one in FEATURES if one != "versions"]:
-            names = [*dict.fromkeys([origin, feature, "strict", event])]
+            names = [*dict.fromkeys([origin, feature, event])]
             if is_possible([*names, *ORIGINS[origin].brings]):
                 is_quick = (origin, feature) in {("mailbox", "effect"), ("node", "children")}
                 marks = [pytest.mark.slow] + [pytest.mark.long] * (not is_quick)
@@ -92,7 +92,7 @@ async def test_a_dead_run_continues_on_the_latest_release(case, monkeypatch):
 
 def other_events():
     for origin, event in product(ORIGINS, EVENTS):
-        names = [*dict.fromkeys([origin, "children", "strict", event])]
+        names = [*dict.fromkeys([origin, "children", event])]
         if event != "deploy" and is_possible([*names, *ORIGINS[origin].brings]):
             is_quick = (origin, event) == ("node", "restore")
             marks = [pytest.mark.slow] + [pytest.mark.long] * (not is_quick)

@@ -207,7 +207,7 @@ BUGS = {
         returns(None),
     ),
     "a_step_is_tried_as_its_policy_says": (
-        "submit+retrying+strict+crash",
+        "submit+retrying+crash",
         "agentnode.replay.calls.tries.aside_key",
         lambda original, *args: original(*args) + uuid4().hex,  # a replay finds no earlier try
     ),
@@ -247,13 +247,13 @@ async def test_a_law_catches_its_bug(law, monkeypatch):
 @pytest.mark.slow
 async def test_a_worker_that_confirms_its_stop_too_early_is_caught(monkeypatch):
     monkeypatch.setattr("agentnode.base.work.activity.Activity.must_stop", lambda self: False)
-    assert "was still stopping" in (await judge("submit+lock+strict+revive")).report()
+    assert "was still stopping" in (await judge("submit+lock+revive")).report()
 
 
 @pytest.mark.slow
 async def test_a_lock_that_ignores_its_children_is_caught(monkeypatch):
     monkeypatch.setattr("agentnode.replay.calls.locks.Locks.numbers_around", lambda self: ())
-    assert "had got the lock" in (await judge("submit+lock+strict+cancel")).report()
+    assert "had got the lock" in (await judge("submit+lock+cancel")).report()
 
 
 @pytest.mark.slow
@@ -267,7 +267,7 @@ async def test_an_unread_signal_that_is_not_reported_is_caught(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.long
-@pytest.mark.parametrize("case", ["child+lock+middleware+restore", "submit+strict+fork"])
+@pytest.mark.parametrize("case", ["child+lock+middleware+restore", "submit+fork"])
 async def test_a_parked_run_with_a_wrong_cause_is_caught(case, monkeypatch):
     """The operators of these cases decide by the cause, and not by the message."""
     assert (await judge(case)).passed

@@ -30,12 +30,12 @@ class Fork(Event):
                 raise
             fork = trial.add_run(order, root=root, source=source)
             trial.note(f"{fork} is a fork at {point}")
-            if order != source.order and trial.has("strict") and not trial.has("node"):
+            if order != source.order and not trial.has("node"):
                 await self.rerun_when_parked(root)
             await origin.wait(fork)
 
     async def rerun_when_parked(self, task_id: str) -> None:
-        """A strict fork does not discard a copied step that its new payload contradicts."""
+        """A fork does not discard a copied step that its new payload contradicts."""
         while not (task := await self.client.tasks.get(task_id)).finished:
             if task.parked and task.return_cause == "CHANGED_CODE":
                 await self.client.tasks.resolve(task_id, rerun=True)

@@ -5,6 +5,7 @@ from tests.combination.parts import Feature, left_out
 
 class Effect(Feature):
     name = "effect"
+    impossible = dict.fromkeys(("cache", "hit"), "a cache hit would skip the write")
 
     async def prepare(self):
         self.payments = []

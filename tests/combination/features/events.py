@@ -19,7 +19,7 @@ class Events(Feature):
         await self.client.queues.configure(QUEUE, events_topic="events")
 
     def declare(self, program):
-        @program.agent.subscribe("events", queue="notifiers", **program.named(subscription="all"))
+        @program.agent.subscribe("events", queue="notifiers", subscription="all")
         async def notify(event: dict) -> None:
             self.received[event["id"]] = event
 

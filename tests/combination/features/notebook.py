@@ -6,20 +6,18 @@ from tests.combination.parts import Feature
 
 class Notebook(Feature):
     name = "notebook"
-    impossible = {"strict": "a strict step may not change its arguments"}
 
     async def prepare(self):
         self.has_written = False
 
     async def between_calls(self, ctx, program, answer):
-        def write_down(notebook: list[str], line: str) -> str:
-            notebook.append(line)
-            return line
+        def write_down(notebook: list[str], line: str) -> list[str]:
+            return [*notebook, line]
 
-        notebook, line = [], f"{await ctx.now()} {await ctx.uuid()}"
-        first = await ctx.step(write_down, notebook, line, key="notebook")
-        if [first] != notebook or first != line:
-            raise PermanentError(f"wrote {first}, but the replay has {line} and {notebook}")
+        line = f"{await ctx.now()} {await ctx.uuid()}"
+        notebook = await ctx.step(write_down, [], line, key="notebook")
+        if notebook != [line]:
+            raise PermanentError(f"wrote {notebook}, but the replay has {line}")
         self.has_written = True
 
     async def took_effect(self):

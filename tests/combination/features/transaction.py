@@ -4,6 +4,7 @@ import tempfile
 from contextlib import nullcontext
 
 from agentnode import Retry
+from tests.combination.features.effect import Effect
 from tests.combination.parts import Feature, left_out
 from tests.support.databases import sqlite
 
@@ -12,6 +13,7 @@ class Transaction(Feature):
     """With `retrying`, the first try of each task fails after it has written its row."""
 
     name = "transaction"
+    impossible = Effect.impossible
 
     async def prepare(self):
         folder = self.trial.cleanup.enter_context(tempfile.TemporaryDirectory())

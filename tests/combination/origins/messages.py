@@ -60,7 +60,7 @@ class Subscriber(Origin):
         options = {**program.options, "labels": self.labels, "ordered": self.trial.has("ordered")}
         if options["ordered"]:  # by the key of the message
             del options["concurrency"]
-        options |= program.named(subscription="orders")
+        options["subscription"] = "orders"
         program.work = program.agent.subscribe("orders", **options)(program.handler())
 
     async def start(self, run):

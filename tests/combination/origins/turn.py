@@ -20,7 +20,7 @@ class ChatTurn(Origin):
     }
 
     def declare(self, program):
-        options = program.options | program.named(conversations="desk")
+        options = program.options | {"conversations": "desk"}
         if options["concurrency"].strategy == "ordered":  # as every conversation is
             del options["concurrency"]
 

@@ -9,7 +9,7 @@ mistaken, corrected = Agent(), Agent()
 bank = Service()
 
 
-@mistaken.subscribe("renewals")
+@mistaken.subscribe("renewals", subscription="renew")
 async def renew(ctx: Context, customer: str) -> None:
     async def charge() -> None:
         await bank.post(customer, f"{customer}-{datetime.now(UTC):%Y-%m-%d}")
@@ -18,7 +18,7 @@ async def renew(ctx: Context, customer: str) -> None:
     await ctx.send("receipts", customer)
 
 
-@corrected.subscribe("renewals", name="renew")
+@corrected.subscribe("renewals", name="renew", subscription="renew")
 async def renew_corrected(ctx: Context, customer: str) -> None:
     async def charge() -> None:
         await bank.post(customer, ctx.idempotency_key)

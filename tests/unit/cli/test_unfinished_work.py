@@ -20,7 +20,7 @@ def coord(cluster, capsys):
 async def fail_three_runs(cluster, overlap):
     agent = Agent()
 
-    @agent.schedule(every_ms=hours(1), overlap=overlap)
+    @agent.schedule(every_ms=hours(1), overlap=overlap, name="digest")
     async def digest() -> None:
         raise PermanentError("the index is down")
 

@@ -64,7 +64,6 @@ def test_timeouts_keep_their_words(cause: Cause, shown: str, stored: str) -> Non
 WRITERS = {
     "agentnode/releases/runner.py": ["its release {} cannot start: "],
     "agentnode/replay/calls/locks.py": [released.NOT_REPEATED, ". --keep does not help"],
-    "agentnode/replay/default/changes/parking.py": [". --keep lets the new call run"],
     "agentnode/replay/strict/effects.py": [
         ". --keep continues with that entry",
         ": --keep lets the new effect run",

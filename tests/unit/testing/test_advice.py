@@ -41,7 +41,7 @@ async def explain(cluster, task_id):
 
 @pytest.mark.parametrize("cause", ["budget of limit tokens", "is paused"])
 async def test_explain_follows_a_request_to_its_agent(cluster, cause):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.mailbox("reviewer", limits={"tokens": 10})
     async def reviewer(ctx: Context) -> None:
@@ -65,7 +65,7 @@ async def test_explain_follows_a_request_to_its_agent(cluster, cause):
 
 
 async def test_the_advice_for_an_agent_that_has_continued_gets_the_reply(cluster):
-    agent, broken = Agent(strict=True), {"bad"}
+    agent, broken = Agent(), {"bad"}
 
     @agent.mailbox("reviewer", retry=Retry(1))
     async def reviewer(ctx: Context, seen: int = 0) -> None:
@@ -97,7 +97,7 @@ async def test_the_advice_for_an_agent_that_has_continued_gets_the_reply(cluster
 
 
 async def test_a_rejected_push_shows_gits_error_and_how_to_repeat_the_clone(cluster):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     def push() -> None:
         raise CommandFailedError(1, "git push", "", "error: failed to push\nhint: See the note.")
@@ -127,7 +127,7 @@ async def choose(cluster, task_id, condition):
 def shipping(
     ledger, country, *, attempts=1, repeatable=False, catches=False, key="ship", fails=False
 ):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     def record(line: str) -> None:
         with ledger.open("a") as file:
@@ -198,7 +198,7 @@ async def test_a_rerun_runs_an_effect_again_under_another_key(site, tmp_path, fi
 
 async def test_a_pinned_run_repeats_a_step_with_its_fix(site):
     def research(reply):
-        agent = Agent(strict=True)
+        agent = Agent()
 
         def ask() -> str:
             return reply
@@ -222,7 +222,7 @@ async def test_a_pinned_run_repeats_a_step_with_its_fix(site):
 
 
 async def test_the_advice_never_discards_a_random_value(cluster):
-    agent, keys, broken = Agent(strict=True), [], [True]
+    agent, keys, broken = Agent(), [], [True]
 
     @agent.task()
     async def charge(key: str) -> None:
@@ -245,7 +245,7 @@ async def test_the_advice_never_discards_a_random_value(cluster):
 
 
 def shop():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def reply(ctx: Context) -> None:

@@ -18,8 +18,8 @@ class Refund:
     amount: int
 
 
-def release(refund: Any, **options: Any) -> tuple[Agent, Any]:
-    agent = Agent(**options)
+def release(refund: Any) -> tuple[Agent, Any]:
+    agent = Agent()
 
     @agent.task()
     async def pay(ctx: Context) -> int:
@@ -29,7 +29,7 @@ def release(refund: Any, **options: Any) -> tuple[Agent, Any]:
     return agent, pay
 
 
-async def deploy(cluster, old: Any, new: Any, *, decided: bool, **options: Any) -> Any:
+async def deploy(cluster, old: Any, new: Any, *, decided: bool) -> Any:
     """Return a run that the new code has tried to continue, and its old request."""
     agent, pay = release(old)
     async with cluster.work(agent):
@@ -38,7 +38,7 @@ async def deploy(cluster, old: Any, new: Any, *, decided: bool, **options: Any) 
     request = await handle.wait_for_approval("pay")
     if decided:
         await handle.decide("pay")
-    cluster.work(release(new, **options)[0])
+    cluster.work(release(new)[0])
     await cluster.advance(minutes=5)
     return handle, request
 
@@ -58,12 +58,10 @@ async def test_keep_returns_the_content_that_was_shown(cluster, decided):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("decided", [False, True])
-@pytest.mark.parametrize("options", [{}, {"on_change": "rerun"}])
-async def test_a_rerun_asks_again(cluster, decided, options):
-    handle, old = await deploy(cluster, Refund(40), Refund(900), decided=decided, **options)
+async def test_a_rerun_asks_again(cluster, decided):
+    handle, old = await deploy(cluster, Refund(40), Refund(900), decided=decided)
     tasks = cluster.client.tasks
-    if not options:
-        await tasks.resolve(handle.task_id, rerun=True)
+    await tasks.resolve(handle.task_id, rerun=True)
     await cluster.advance(minutes=5)
     checked_state(cluster)
     (new,) = await tasks.approvals()

@@ -11,9 +11,9 @@ from agentnode import Agent, Context
 from coord.testing import LocalCluster
 
 
-@pytest.mark.parametrize(("strict", "waits"), [(False, False), (True, False), (True, True)])
-async def test_a_completed_attempt_needs_no_garbage_collection(strict, waits):
-    agent, attempts = Agent(strict=strict), []
+@pytest.mark.parametrize("waits", [False, True])
+async def test_a_completed_attempt_needs_no_garbage_collection(waits):
+    agent, attempts = Agent(), []
 
     @agent.task()
     async def count(ctx: Context) -> int:

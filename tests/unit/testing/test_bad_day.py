@@ -127,7 +127,7 @@ class Release:
                 ctx.restart(letters)
             return letters
 
-        @agent.subscribe("orders", **options)
+        @agent.subscribe("orders", subscription="subscriber", **options)
         async def subscriber(ctx: Context, order: Order) -> str:
             return await world.serve(ctx, order, write)
 

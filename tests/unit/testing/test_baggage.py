@@ -31,7 +31,7 @@ class App:
 async def test_it_reaches_all_descendants_and_forks(cluster):
     app = App(outer=ODD, root=ODD)
 
-    @app.agent.subscribe("news")
+    @app.agent.subscribe("news", subscription="reader")
     async def reader(value: int) -> None: ...
 
     @app.agent.workflow()

@@ -94,7 +94,7 @@ async def test_the_cause_of_a_release_overrides_its_reason(cluster, reason, give
 @pytest.mark.parametrize("key", ["charge", f"a. {SKIPPED_DECISION}", NOT_REPEATED])
 async def test_a_name_does_not_select_the_advice(cluster, key):
     def release(cents):
-        agent = Agent(strict=True)
+        agent = Agent()
 
         async def charge(amount: int) -> None:
             pass
@@ -119,7 +119,7 @@ async def test_a_name_does_not_select_the_advice(cluster, key):
 
 
 async def test_an_unknown_outcome_is_not_blamed_on_the_code(cluster):
-    agent, client = Agent(strict=True), cluster.client
+    agent, client = Agent(), cluster.client
     calls.clear()
 
     async def check() -> None:

@@ -28,7 +28,7 @@ async def test_a_draft_takes_its_children_and_data_along_but_not_its_calls(clust
         ctx.emit("secret")
         await call_tool(ctx, price)
 
-    @chat_task(agent, user_approvals=["send"])
+    @chat_task(agent, user_approvals=["send"], conversations="default/reply")
     async def reply(ctx, turn):
         ctx.emit("before")
         with Draft(ctx) as draft:
@@ -55,7 +55,7 @@ async def test_the_undecided_draft_of_a_cancelled_child_is_retracted(cluster):
             ctx.emit("secret")
             await ctx.wait("verdict")
 
-    @chat_task(agent)
+    @chat_task(agent, conversations="default/reply")
     async def reply(ctx, turn):
         child = await ctx.start(write)
         await ctx.sleep(5_000)
@@ -71,7 +71,7 @@ async def test_the_undecided_draft_of_a_cancelled_child_is_retracted(cluster):
 async def test_parallel_browser_calls_get_their_own_results_whatever_they_are(cluster, text):
     agent, results = Agent(), []
 
-    @chat_task(agent)
+    @chat_task(agent, conversations="default/reply")
     async def reply(ctx, turn):
         results[:] = await asyncio.gather(locate("a"), locate("b"))
 

@@ -296,7 +296,7 @@ async def test_a_burst_spans_a_deploy_and_can_cancel_the_running_task(cluster):
 async def test_a_subscriber_debounces_by_the_key_of_its_messages(cluster):
     agent, seen = Agent(), []
 
-    @agent.subscribe("edits", debounce_ms=5_000)
+    @agent.subscribe("edits", debounce_ms=5_000, subscription="index")
     async def index(edit: int) -> None:
         seen.append(edit)
 

@@ -17,7 +17,7 @@ async def draft(prompt: str) -> None:
 
 
 def release(prompt):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(name="write", queue="reports")
     async def write(ctx: Context) -> None:

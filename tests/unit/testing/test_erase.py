@@ -331,7 +331,7 @@ async def test_what_workers_have_declared(
 ) -> None:
     agent = Agent(queue="unused", version="v1")
 
-    @agent.schedule("@yearly", args=["secret"])
+    @agent.schedule("@yearly", args=["secret"], name="remind")
     @agent.task(labels=ANN)
     async def remind(text: str) -> None:
         pass

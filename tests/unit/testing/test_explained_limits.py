@@ -10,7 +10,7 @@ from coord.client import Rate
 from tests.support.dashboard import dashboard
 from tests.support.pages import Shell
 
-agent = Agent(strict=True)
+agent = Agent()
 HOUR_MS = 3_600_000
 
 

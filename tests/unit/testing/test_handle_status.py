@@ -7,7 +7,7 @@ import pytest
 from agentnode import Agent, Retry
 from coord.client import NotFoundError, TaskState, WorkflowState
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 @agent.task(retry=Retry(1))

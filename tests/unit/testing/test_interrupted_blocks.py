@@ -13,7 +13,7 @@ from coord.client.limits import Limits
 from tests.support.deployments import checked_cluster
 
 COST, EARLIER, USED = 1_000, 10, 7
-agent = Agent(strict=True)
+agent = Agent()
 
 
 async def earlier_block(ctx: Context) -> None:
@@ -126,7 +126,7 @@ async def test_a_replayed_block_pays_for_a_new_step_that_is_interrupted(cluster)
 
 
 async def test_a_request_that_waits_for_a_hard_budget_costs_its_block_nothing(cluster):
-    @(other := Agent(queue="other", strict=True)).task()
+    @(other := Agent(queue="other")).task()
     async def refused(ctx: Context) -> None:
         async def request() -> None:
             await Admission(ctx, {"usd": 1}).wait()
@@ -148,7 +148,7 @@ async def test_a_request_that_waits_for_a_hard_budget_costs_its_block_nothing(cl
 
 
 async def test_a_block_that_replays_to_its_end_sends_no_report(cluster, monkeypatch):
-    @(other := Agent(queue="other", strict=True)).task()
+    @(other := Agent(queue="other")).task()
     async def replays(ctx: Context) -> None:
         async with ctx.limit("tokens", COST):
             await ctx.step(int)

@@ -148,7 +148,7 @@ async def test_a_schedule_that_was_removed_from_the_code(cluster, warned, is_wor
             return sweep.node()
 
         if is_declared:
-            agent.schedule(every_ms=2_000)(nightly if is_workflow else sweep)
+            agent.schedule(every_ms=2_000, name="s")(nightly if is_workflow else sweep)
         workers = cluster.work(agent)
         await cluster.advance(5)
         await workers.stop()
@@ -159,7 +159,7 @@ async def test_a_schedule_that_was_removed_from_the_code(cluster, warned, is_wor
 async def test_the_queued_runs_of_a_renamed_schedule(cluster, warned, is_wrong):
     old, new, ran = Agent(), Agent(), []
 
-    @old.schedule(every_ms=2_000)
+    @old.schedule(every_ms=2_000, name="sweep")
     async def sweep() -> None: ...
 
     @new.task(aliases=["sweep"])
@@ -167,7 +167,7 @@ async def test_the_queued_runs_of_a_renamed_schedule(cluster, warned, is_wrong):
         ran.append(True)
 
     if not is_wrong:
-        new.schedule(every_ms=2_000)(clean)
+        new.schedule(every_ms=2_000, name="sweep")(clean)
     async with cluster.work(old):
         await cluster.advance(1)
     await cluster.advance(5)

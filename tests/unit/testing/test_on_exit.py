@@ -12,12 +12,11 @@ from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
 
 pytestmark = pytest.mark.slow
-both_rules = pytest.mark.parametrize("strict", [False, True])
 
 
 class Shop:
-    def __init__(self, strict=True):  # noqa: C901
-        self.agent, self.log = Agent(queue="q", strict=strict), []
+    def __init__(self):  # noqa: C901
+        self.agent, self.log = Agent(queue="q"), []
         task, shop = self.agent.task, weakref.ref(self)  # so the log is no part of a step's data
 
         async def use(name: str) -> None:
@@ -78,7 +77,6 @@ async def reasons(cluster, handle):
     return (await cluster.client.tasks.explain(handle.task_id)).reasons
 
 
-@both_rules
 @pytest.mark.parametrize(
     ("plan", "expected"),
     [
@@ -89,9 +87,9 @@ async def reasons(cluster, handle):
         (["a", "restart", "use", "b"], ["work stopped", "b completed", "a completed"]),
     ],
 )
-async def test_a_completed_run_cleans_up_after_its_work(strict, plan, expected):
+async def test_a_completed_run_cleans_up_after_its_work(plan, expected):
     async with checked_cluster() as cluster:
-        await (shop := Shop(strict)).started(cluster, *plan)
+        await (shop := Shop()).started(cluster, *plan)
         await cluster.advance(160)
         assert shop.log == expected
 
@@ -121,10 +119,9 @@ async def test_a_cancelled_run_cleans_up_after_its_work(plan, expected):
             await cluster.client.tasks.retry(handle.task_id)
 
 
-@both_rules
-async def test_a_plain_handler_cleans_up_after_a_bulk_cancellation_in_a_full_queue(strict):
+async def test_a_plain_handler_cleans_up_after_a_bulk_cancellation_in_a_full_queue():
     async with checked_cluster() as cluster:
-        cluster.work((shop := Shop(strict)).agent)
+        cluster.work((shop := Shop()).agent)
         await cluster.client.queues.configure("q", quota_tasks=1)
         await shop.plain.submit()
         await cluster.advance(60)
@@ -200,7 +197,7 @@ async def test_explain_suggests_a_retry_only_before_the_cleanup():
 
 
 async def test_the_delay_of_a_cleanup_counts_from_the_end_of_its_run():
-    shop = Shop(strict=False)
+    shop = Shop()
 
     @shop.agent.task()
     async def rent(ctx: Context) -> None:
@@ -229,19 +226,17 @@ async def test_a_workflow_is_not_resumed_after_a_cleanup():
             await cluster.client.workflows.redrive("w")
 
 
-@both_rules
-async def test_a_fork_cannot_share_a_cleanup(strict):
+async def test_a_fork_cannot_share_a_cleanup():
     async with checked_cluster() as cluster:
-        handle = await Shop(strict).started(cluster, "a", "wait")
+        handle = await Shop().started(cluster, "a", "wait")
         entries = await cluster.client.journal.read(handle.task_id)
         with pytest.raises(CoordError, match="registered a cleanup"):
             await cluster.client.tasks.fork(handle.task_id, after=len(entries))
 
 
-@both_rules
-async def test_a_crash_registers_no_second_cleanup(strict):
+async def test_a_crash_registers_no_second_cleanup():
     async def scenario(cluster):
-        await (shop := Shop(strict)).started(cluster, "a")
+        await (shop := Shop()).started(cluster, "a")
         await cluster.advance(60)
         tasks = await cluster.client.tasks.list("q")
         assert [one.state for one in tasks] == [TaskState.COMPLETED] * 2

@@ -30,10 +30,14 @@ def task_with(options):
 DECLARED = {
     "@agent.task": lambda options: Agent().task(**options),
     "@agent.mailbox": lambda options: Agent().mailbox("m", **options),
-    "@agent.subscribe": lambda options: Agent().subscribe("t", ordered=False, **options),
-    "@agent.subscribe(ordered=True)": lambda options: Agent().subscribe("t", **options),
-    "@chat_task": lambda options: chat_task(Agent(), **options),
-    "@agent.schedule": lambda options: Agent().schedule("@daily")(task_with(options)),
+    "@agent.subscribe": lambda options: Agent().subscribe(
+        "t", subscription="s", ordered=False, **options
+    ),
+    "@agent.subscribe(ordered=True)": lambda options: Agent().subscribe(
+        "t", subscription="s", **options
+    ),
+    "@chat_task": lambda options: chat_task(Agent(), conversations="c", **options),
+    "@agent.schedule": lambda options: Agent().schedule("@daily", name="s")(task_with(options)),
     "ctx.call": lambda options: task_with(options).as_child(),
     "webhook": lambda options: check_takes_event(task_with(options)),
 }
@@ -81,4 +85,4 @@ async def test_the_cluster_rejects_all_others():
 def test_an_empty_option_conflicts_only_where_the_table_says_so():
     Agent().mailbox("m", cache_ms=0)
     with pytest.raises(TypeError, match="cannot have cache_ms"):
-        chat_task(Agent(), cache_ms=0)
+        chat_task(Agent(), conversations="c", cache_ms=0)

@@ -36,9 +36,9 @@ async def edit() -> None:
     pass
 
 
-async def dead_run(cluster, *, strict=True, model="previewed-model"):
+async def dead_run(cluster, *, model="previewed-model"):
     """Return the ID of a dead task, and the numbers of its steps."""
-    agent = Agent(strict=strict)
+    agent = Agent()
 
     @agent.task(retry=Retry(1))
     async def work(ctx: Context) -> None:
@@ -61,9 +61,8 @@ async def notice(cluster, task_id, number):
     )
 
 
-@pytest.mark.parametrize("strict", [False, True])
-async def test_only_the_discarded_steps_that_have_paid_are_listed(cluster, strict):
-    task_id, (_, second, third, _, last) = await dead_run(cluster, strict=strict)
+async def test_only_the_discarded_steps_that_have_paid_are_listed(cluster):
+    task_id, (_, second, third, _, last) = await dead_run(cluster)
     assert await notice(cluster, task_id, second) == (
         f"3 paid steps run again, after costing $26.00: ask (entries {second}, {last}, $18.00),"
         f" review (entry {third}, $8.00)"
@@ -95,7 +94,7 @@ async def test_calls_without_a_price_are_not_shown_as_free(cluster):
 
 async def test_the_journal_names_the_paid_steps_without_a_history(cluster):
     await cluster.client.history.configure(enabled=False)
-    task_id, numbers = await dead_run(cluster, strict=False)
+    task_id, numbers = await dead_run(cluster)
     expected = f"1 paid step runs again: ask (entry {numbers[-1]})"
     assert await notice(cluster, task_id, numbers[-2]) == expected
 
@@ -132,7 +131,7 @@ async def test_each_preview_of_a_retry_has_the_cost():
 
 @pytest.mark.slow
 async def test_each_preview_of_a_rerun_has_the_steps_outside_a_lost_lock():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def change(ctx: Context, name: str, dollars: int) -> None:

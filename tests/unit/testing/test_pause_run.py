@@ -12,15 +12,14 @@ from tests.support.deployments import checked_cluster
 from tests.support.pages import Shell
 
 pytestmark = pytest.mark.slow
-both_rules = pytest.mark.parametrize("strict", [False, True])
 
 
 class Log(list):
     """Steps reach it through a weak reference, so it is no part of their data."""
 
 
-def application(strict=True):  # noqa: C901
-    agent, log = Agent(queue="q", strict=strict), Log()
+def application():  # noqa: C901
+    agent, log = Agent(queue="q"), Log()
     outside = weakref.ref(log)
 
     async def work(name: str, seconds: int = 2) -> None:
@@ -64,10 +63,9 @@ def application(strict=True):  # noqa: C901
     return agent, run, log
 
 
-@both_rules
 @pytest.mark.parametrize("shape", ["steps", "child", "workflow", "branches", "lock", "tries"])
-async def test_running_steps_finish_and_nothing_new_starts(strict, shape):
-    agent, run, log = application(strict)
+async def test_running_steps_finish_and_nothing_new_starts(shape):
+    agent, run, log = application()
     async with checked_cluster() as cluster:
         cluster.work(agent)
         handle, tasks = await run.submit(shape), cluster.client.tasks
@@ -188,9 +186,8 @@ async def test_a_run_that_completes_during_its_pause_cleans_up():
         assert log == ["a", "b"]
 
 
-@both_rules
-async def test_a_plain_handler_is_paused_between_two_tries(strict):
-    agent, log = Agent(queue="q", strict=strict), Log()
+async def test_a_plain_handler_is_paused_between_two_tries():
+    agent, log = Agent(queue="q"), Log()
     outside = weakref.ref(log)
 
     def flaky() -> None:
@@ -215,9 +212,8 @@ async def test_a_plain_handler_is_paused_between_two_tries(strict):
         assert log == ["try"] * 2
 
 
-@both_rules
-async def test_a_paused_run_and_its_pending_cleanup_replay_locally(strict, tmp_path):
-    agent, run, _ = application(strict)
+async def test_a_paused_run_and_its_pending_cleanup_replay_locally(tmp_path):
+    agent, run, _ = application()
 
     @agent.task()
     async def guarded(ctx: Context) -> None:
@@ -241,7 +237,7 @@ async def test_a_paused_run_and_its_pending_cleanup_replay_locally(strict, tmp_p
 
 
 async def test_the_handle_of_a_replaced_task_resumes_its_successor(cluster):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(debounce=Debounce(key("page"), quiet_ms=5_000))
     async def index(page: str, text: str) -> str:
@@ -280,10 +276,9 @@ async def test_the_handle_of_a_purged_run_resumes_its_descendants(cluster, child
     assert log == ["a", "b"]
 
 
-@both_rules
 @pytest.mark.parametrize("pause_s", [10, 60])
-async def test_a_pending_receive_neither_ends_nor_times_out(cluster, strict, pause_s):
-    agent, taken = Agent(strict=strict), set()
+async def test_a_pending_receive_neither_ends_nor_times_out(cluster, pause_s):
+    agent, taken = Agent(), set()
 
     @agent.task(max_attempts=1)
     async def listen(ctx: Context) -> None:
@@ -306,7 +301,7 @@ async def test_a_pending_receive_neither_ends_nor_times_out(cluster, strict, pau
 
 @pytest.mark.parametrize("seconds", [1, 10], ids=["running", "ended"])
 async def test_the_list_of_mailboxes_shows_a_pause_and_how_to_end_it(cluster, capsys, seconds):
-    agent, shell = Agent(strict=True), Shell(cluster.client.endpoints)
+    agent, shell = Agent(), Shell(cluster.client.endpoints)
 
     @agent.mailbox("desk")
     async def desk(ctx: Context) -> None:
@@ -325,7 +320,7 @@ async def test_the_list_of_mailboxes_shows_a_pause_and_how_to_end_it(cluster, ca
 
 
 async def test_cancelling_an_instance_ends_the_pause_of_its_agent():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.mailbox("desk")
     async def desk(ctx: Context) -> None:

@@ -13,7 +13,7 @@ from coord.testing import LocalCluster
 from tests.unit.testing.test_whole_runs import after, keyed
 
 pytestmark = pytest.mark.slow
-agent, began = Agent(strict=True), {}
+agent, began = Agent(), {}
 HOUR = 3_600
 
 
@@ -157,7 +157,7 @@ def flow() -> None:
 
 
 async def test_schedules_and_workflows_keep_their_pace():
-    scheduled = Agent(queue="scheduled", strict=True)
+    scheduled = Agent(queue="scheduled")
 
     @scheduled.schedule(name="poll", every_ms=timedelta(minutes=1), overlap="skip")
     async def poll(ctx: Context) -> None:

@@ -14,7 +14,7 @@ import asyncio
 from agentnode import Agent
 from coord.testing import crash_everywhere, progress
 
-agent = Agent(strict=True)
+agent = Agent()
 progress.PERIOD_S = 0
 
 @agent.task()

@@ -334,7 +334,7 @@ async def test_only_the_queues_with_a_topic_publish(cluster):
 async def test_many_runs_each_get_their_events_in_order(cluster, half):
     app, seen = Agent(queue="q"), {}
 
-    @app.subscribe("events")
+    @app.subscribe("events", subscription="note")
     async def note(event: QueueEvent) -> None:
         seen.setdefault(event.task_id, []).append(event.outcome)
 

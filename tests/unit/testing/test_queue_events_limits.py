@@ -89,7 +89,7 @@ async def test_a_failing_notifier_causes_no_loop(queue, through):
     def escalate():
         return send.node().when(approve("escalate").approved)
 
-    @app.subscribe("events")
+    @app.subscribe("events", subscription="notify")
     async def notify(ctx: Context, event: QueueEvent) -> None:
         if event.id not in handled:
             handled.append(event.id)
@@ -166,7 +166,7 @@ async def test_erasure_reaches_events_their_dead_letters_and_their_notifiers(min
     def order():
         return pack.node().when(approve("ship").approved)
 
-    @app.subscribe("events")
+    @app.subscribe("events", subscription="notify")
     async def notify(ctx: Context, event: QueueEvent) -> str:
         return await ctx.step(str.upper, event.workflow_id + event.key)
 

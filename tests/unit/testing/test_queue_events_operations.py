@@ -194,7 +194,7 @@ async def test_a_late_subscriber_hears_once_of_a_lost_worker_and_a_deadline():
     def order():
         return pack.node().when(approve("ship").approved)
 
-    @app.subscribe("events")
+    @app.subscribe("events", subscription="notify")
     async def notify(event: QueueEvent) -> None:
         heard.append((event.kind, event.task_id or event.workflow_id))
 
@@ -268,11 +268,11 @@ async def test_a_failing_receiver_of_a_notifiers_message_causes_no_loop(through)
             raise PermanentError("down")
         await (fail.submit() if through == "child" else escalate.start())
 
-    @app.subscribe("alerts")
+    @app.subscribe("alerts", subscription="page")
     async def page(message: str) -> None:
         raise PermanentError("down")
 
-    @app.subscribe("events")
+    @app.subscribe("events", subscription="notify")
     async def notify(ctx: Context, event: QueueEvent) -> None:
         if event.kind == "run.dead" and len(handled) < 10:
             handled.add(event.id)

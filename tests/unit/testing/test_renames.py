@@ -1,6 +1,5 @@
-"""A rename or a move loses no subscription, schedule, conversation or receipt, and a second
-deployment takes none. Every test runs for each kind of stored data, and judges it by a ledger
-outside the product."""
+"""A rename, a move or an upgrade loses no subscription, schedule, conversation or receipt. Tests
+run for each kind of stored data, and judge it by a ledger outside the product."""
 
 import asyncio
 import re
@@ -43,9 +42,10 @@ class Feature:
     def __init__(self, cluster):
         self.cluster, self.client, self.ledger, self.uses = cluster, cluster.client, [], 0
 
-    def build(self, function="bill", queue="shop", module="app", body="", strict=False, **options):
-        """Return an agent as another process would have it."""
-        agent = Agent(queue=queue, version=options.pop("version", ""), strict=strict)
+    def build(self, function="bill", queue="shop", module="app", body="", name=None, **options):
+        """Return an agent as another process would have it. `name` is that of its data."""
+        agent = Agent(queue=queue, version=options.pop("version", ""))
+        options[self.option] = self.stored if name is None else name
         sibling = options.pop("sibling", f"{module}_ping")
         source = textwrap.dedent(self.source).replace("NAME", function).replace("BODY", body)
         scope = {"agent": agent, "ledger": self.ledger, "options": options, "__name__": module}
@@ -95,7 +95,7 @@ class Subscriber(Feature):
 class Schedule(Feature):
     stored, fresh = "bill", "charge"
     source = """
-        @agent.schedule("*/2 * * * *", name=options.pop("name", ""))
+        @agent.schedule("*/2 * * * *", name=options.pop("name"))
         @agent.task(**options)
         async def NAME(ctx) -> None:
             ledger.append(ctx.due_time.minute // 2); BODY
@@ -128,7 +128,7 @@ class Webhook(Feature):
 
     stored, fresh = "github/shop/bill", "github/shop/charge"
     source = """
-        name = options.pop("name", None)
+        name = options.pop("name")
         @agent.task(**options)
         async def NAME(number: int) -> None:
             ledger.append(number); BODY
@@ -162,9 +162,17 @@ async def forget_owners(client):
     assert await client.topics.delete(records.TOPIC)
 
 
+async def record_without_a_name(app):
+    """Leave the record as 0.9.0 has written it for declarations that passed no name."""
+    await app.workers.stop()
+    record = await records.read_record(app.client)
+    unnamed = [one._replace(is_explicit=False) for one in record.owners]
+    await records.write_record(app.client, record._replace(owners=unnamed))
+
+
 @pytest.mark.slow
 @sampled(pytest.mark.parametrize("is_recorded", [True, False]), all_features)
-async def test_an_alias_takes_the_data_along_for_good(app, is_recorded):
+async def test_the_data_stays_with_its_name_through_renames(app, is_recorded):
     if not is_recorded:
         await forget_owners(app.client)
     assert (await checked(app.client, app.build("charge", aliases=["bill"]))).is_safe
@@ -185,14 +193,12 @@ async def test_old_and_new_workers_share_the_data_during_a_rolling_rename(app):
 
 @pytest.mark.slow
 @sampled(
-    pytest.mark.parametrize("rename", [{}, {"function": "charge", "aliases": ["bill"]}]),
+    pytest.mark.parametrize("rename", [{}, {"function": "charge", "module": "other", "body": "0"}]),
     all_features,
 )
-async def test_a_move_with_the_name_that_check_prints_takes_the_data_along(app, rename):
-    report = await checked(app.client, app.build(queue="billing", **rename))
-    message = "".join(report.warnings if isinstance(app, Chat | Webhook) else report.held_back)
-    assert f"If the function has moved, pass {app.option}={app.stored!r}" in message
-    await app.deploy(queue="billing", **rename, **{app.option: app.stored})
+async def test_the_data_stays_with_its_name_through_a_move(app, rename):
+    assert (await checked(app.client, app.build(queue="billing", **rename))).is_safe
+    await app.deploy(queue="billing", **rename)
     app.check()
     await app.deploy()  # a rollback
     app.check()
@@ -200,7 +206,7 @@ async def test_a_move_with_the_name_that_check_prints_takes_the_data_along(app, 
 
 @pytest.mark.slow
 async def test_check_warns_of_the_runs_that_a_move_leaves_behind(app):
-    new = app.build(queue="billing", **{app.option: app.stored})
+    new = app.build(queue="billing")
     await app.client.tasks.submit("shop", type="of_another_application")
     left = await app.client.tasks.submit("shop", type="app_ping", delay_ms=60_000)
     advice = f"such as {left.task_id}, which do not move. Check them with `--queues shop`"
@@ -212,7 +218,7 @@ async def test_check_warns_of_the_runs_that_a_move_leaves_behind(app):
 @pytest.mark.slow
 async def test_a_move_with_the_old_names_serves_both_queues(app):
     """This is the procedure of the guide to deploys."""
-    new = app.build(queue="billing", **{app.option: app.stored})
+    new = app.build(queue="billing")
     app.agent, workers = new, app.cluster.work(new, queues=["billing", "shop"])
     await app.cluster.advance(1)
     await app.use()
@@ -223,150 +229,17 @@ async def test_a_move_with_the_old_names_serves_both_queues(app):
 
 
 @pytest.mark.slow
-@sampled(pytest.mark.parametrize("is_first_running", [True, False]), all_features)
-async def test_the_same_code_on_a_second_queue_never_gets_the_data(app, logged, is_first_running):
-    if not is_first_running:
-        await app.workers.stop()
-    second = type(app)(app.cluster)
-    await second.deploy(queue="staging")
-    assert f"If the function has moved, pass {app.option}={app.stored!r}" in logged()
-    assert second.ledger == ([1] if isinstance(app, Chat | Webhook) else [])
-    await app.deploy()
-    if isinstance(app, Subscriber):
-        assert app.ledger == [1, 1, 2]  # both have published to the same topic
-    elif isinstance(app, Schedule):
-        assert app.ledger[-1] == 3
-    else:
-        app.check()
-
-
-@pytest.mark.slow
-async def test_deployments_may_name_their_functions_after_their_queues(app, logged):
-    second = type(app)(app.cluster)
-    await second.deploy("bill_staging", "staging")
-    assert second.ledger
-    assert "held back" not in logged()
-    assert f"If the function has moved, pass {app.option}={app.stored!r}" in logged()
-
-
-async def record_an_unnamed_move(app, queue):
-    """Write the entry with which a worker of 0.5.0 took over the data of another queue."""
-    await app.workers.stop()
-    record = await records.read_record(app.client)
-    (first,) = record.owners
-    await records.write_record(
-        app.client, record._replace(owners=[first, first._replace(queue=queue)])
-    )
-
-
-@pytest.mark.slow
-async def test_a_recorded_move_stays_and_a_move_back_needs_the_name(app):
-    await record_an_unnamed_move(app, "billing")
-    await app.deploy(queue="billing")
-    app.check()
-    (held,) = (await checked(app.client, app.build())).held_back
-    assert f"To get it back, pass {app.option}={app.stored!r}" in held
-    await app.deploy(**{app.option: app.stored})
-    app.check()
-
-
-@pytest.mark.slow
-@sampled(
-    pytest.mark.parametrize(
-        ("edit", "is_recorded"),
-        [
-            ({}, True),
-            ({}, False),
-            ({"body": "print()"}, True),
-            ({"module": "billing"}, True),
-        ],
-    ),
-    all_features,
-)
-async def test_a_rename_without_an_alias_is_held_back(app, logged, edit, is_recorded):
-    if not is_recorded:
-        await app.workers.stop()
-        await forget_owners(app.client)
-    report = await checked(app.client, app.build("charge", **edit))
-    assert not report.is_safe
-    assert "pass aliases=['bill']" in text.check_text(report, ["shop"], "app")
-
-    await app.deploy("charge", **edit)
-    assert app.ledger == [1]
-    assert "pass aliases=['bill']" in logged()
-    assert getattr(app, "status", 503) == 503
-    ping = await app.client.tasks.submit("shop", type=f"{edit.get('module', 'app')}_ping")
-    assert (await app.client.tasks.wait([ping.task_id]))[0].state is TaskState.COMPLETED
-    assert not await app.client.tasks.list(states=[TaskState.DEAD])
-
-    await app.deploy("charge", aliases=["bill"], **edit)
-    app.check()
-
-
-@pytest.mark.slow
-async def test_a_rename_is_held_back_while_the_old_workers_still_run(app, logged):
-    old = app.agent
-    await app.start(app.build("charge"))
-    app.agent = old
-    await app.use()
-    app.check()
-    assert "is held back" in logged()
-
-
-@pytest.mark.slow
-async def test_each_remedy_for_a_new_declaration_works(app):
-    report = await checked(app.client, app.build("charge"))
-    assert f"Otherwise pass {app.option}={app.fresh!r}" in report.held_back[0]
-    assert (await checked(app.client, app.build("charge", **{app.option: app.fresh}))).is_safe
-    await app.workers.stop()
-    await app.start(app.build("charge"))
-    await app.delete()
-    await app.cluster.advance(70)  # no restart is needed
-    app.ledger.clear()
-    await app.use()
-    assert app.ledger
-
-
-@pytest.mark.slow
-async def test_an_explicit_name_keeps_the_data_and_can_be_removed(app):
-    await app.deploy("charge", "billing", "other", "print()", **{app.option: app.stored})
-    app.check()
-    await app.deploy("charge", "billing", "other", "print()")
-    app.check()
-
-
-@pytest.mark.slow
-async def test_a_new_function_does_not_get_the_data_of_its_renamed_namesake(app):
-    await app.deploy("charge", aliases=["bill"])
-    both = app.build("charge")
-    late = app.build("bill").registry._owners._declarations
-    for one in late:
-        both.registry._owners.add(one)
-    (held,) = (await checked(app.client, both)).held_back
-    assert "belongs to 'charge' now" in held
-
-
-@pytest.mark.slow
 @sampled(
     pytest.mark.parametrize("queue", ["shop", "mail"]),
     pytest.mark.parametrize("is_running", [True, False]),
     all_features,
 )
-async def test_another_application_is_not_held_back(app, queue, is_running):
+async def test_the_data_of_another_application_is_not_reported(app, queue, is_running):
     if not is_running:
         await app.workers.stop()
     await app.client.tasks.submit(queue, type="mailer_ping")  # so that the queue exists
-    report = await checked(app.client, app.build("notify", queue, "mailer", "print()"))
+    report = await checked(app.client, app.build("notify", queue, "mailer", "print()", "notices"))
     assert (report.held_back, [one for one in report.warnings if "declared" in one]) == ([], [])
-
-
-@pytest.mark.slow
-async def test_a_namesake_in_another_application_never_gets_the_data(app):
-    await app.workers.stop()
-    other = type(app)(app.cluster)
-    await other.deploy("bill", "mail", "mailer", "print()")
-    # As in every release, subscriptions and schedules need a name of their own.
-    assert other.ledger == ([] if isinstance(app, Subscriber | Schedule) else [1])
 
 
 @pytest.mark.slow
@@ -374,7 +247,7 @@ async def test_a_namesake_in_another_application_never_gets_the_data(app):
 async def test_one_program_serves_several_queues(cluster, kind):
     deployments = {queue: kind(cluster) for queue in "abc"}
     for queue, one in deployments.items():
-        await one.deploy(queue=queue)
+        await one.deploy(queue=queue, name=f"bill-{queue}")
     for one in deployments.values():
         await one.use()
         one.check()
@@ -401,13 +274,6 @@ async def test_check_and_doctor_list_the_data_of_a_removed_declaration(app):
     assert await unowned_data(app.client) == []
 
 
-async def test_a_rollback_does_not_replace_the_data_with_an_empty_one(cluster):
-    app = Chat(cluster)
-    await (await app.start(app.build("charge"))).stop()
-    await app.deploy("bill")
-    assert "pass aliases=['bill']" in (await checked(app.client, app.build("charge"))).held_back[0]
-
-
 async def test_a_renamed_schedule_keeps_its_pause(cluster):
     app = Schedule(cluster)
     await app.deploy()
@@ -430,20 +296,20 @@ async def test_a_schedule_with_only_a_new_name_does_not_run_twice(cluster, logge
 async def test_a_promotion_replaces_a_schedule(cluster):
     app = Schedule(cluster)
     await app.deploy(version="1")
-    await app.deploy("charge", version="2")
+    await app.deploy("charge", name="charge", version="2")
     app.ledger.clear()
     await app.use()
     assert app.ledger == [3]
 
 
-async def test_a_renamed_workflow_does_not_run_twice(cluster):
-    def build(workflow, **options):
+async def test_a_renamed_workflow_keeps_its_schedule(cluster):
+    def build(workflow):
         agent = Agent()
 
         @agent.task()
         async def step() -> None: ...
 
-        @agent.schedule("*/2 * * * *", **options)
+        @agent.schedule("*/2 * * * *", name="report")
         @agent.workflow(name=workflow)
         def flow():
             return step.node()
@@ -452,9 +318,7 @@ async def test_a_renamed_workflow_does_not_run_twice(cluster):
         return agent
 
     await build("report").put_schedules()
-    with pytest.raises(ValueError, match="pass name='report'"):
-        await build("summary").put_schedules()
-    assert await build("summary", name="report").put_schedules() == {"report": "updated"}
+    assert await build("summary").put_schedules() == {"report": "updated"}
 
 
 async def test_many_workers_start_together_and_restarts_write_nothing(cluster):
@@ -470,11 +334,12 @@ async def test_many_workers_start_together_and_restarts_write_nothing(cluster):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("junk", [b"\xff", [], {"owners": [[1, 2, 3, 4, 5]]}, {"owners": [[]]}])
-async def test_a_damaged_record_only_makes_the_rules_stricter(cluster, junk):
+async def test_a_damaged_record_loses_no_data(cluster, junk):
     app = Subscriber(cluster)
     await app.deploy()
     await cluster.client.topics.publish(records.TOPIC, junk)
-    assert not (await checked(cluster.client, app.build(queue="billing"))).is_safe
+    suggested = app.build("charge", name=app.fresh, aliases=["bill"])
+    assert (await checked(cluster.client, suggested)).held_back
     await app.deploy("charge", aliases=["bill"])
     app.check()
 
@@ -492,7 +357,7 @@ async def test_a_worker_that_cannot_write_the_record_still_runs(cluster, monkeyp
 
 
 async def test_two_services_may_share_a_queue_and_the_name_of_their_module(app):
-    other = app.build("notify", body="print()", sibling="mail")
+    other = app.build("notify", body="print()", name="notices", sibling="mail")
     report = await checked(app.client, other)
     assert (report.held_back, [one for one in report.warnings if "declared" in one]) == ([], [])
 
@@ -503,9 +368,9 @@ async def test_doctor_shows_a_hold_while_its_workers_run(app):
         return [one for one in await unowned_data(app.client) if "is held back" in one.message]
 
     await app.workers.stop()
-    renamed = await app.start(app.build("charge"))
+    renamed = await app.start(app.build("charge", name=app.fresh, aliases=["bill"]))
     (found,) = await holds()
-    assert "pass aliases=['bill']" in found.advice
+    assert f"pass {app.option}={app.stored!r}" in found.advice
     await renamed.stop()
     assert await holds() == []
     await app.deploy("charge", aliases=["bill"])
@@ -513,60 +378,101 @@ async def test_doctor_shows_a_hold_while_its_workers_run(app):
 
 
 async def test_check_fails_for_a_missing_queue_unless_a_declaration_moves_there(app):
-    moved = app.build(queue="billing", **{app.option: app.stored})
+    moved = app.build(queue="billing")
     assert (await checked(app.client, moved)).is_safe
     with pytest.raises(NotFoundError, match="queue 'shpo' does not exist"):
-        await checked(app.client, app.build("notify", "shpo", "mailer", "print()"))
+        await checked(app.client, app.build("notify", "shpo", "mailer", "print()", "notices"))
 
 
 def suggested_name(app, *args, **options):
-    """Return the argument that the error of a strict declaration without a name asks for."""
+    """Return the name that the error of a declaration without one asks for."""
     with pytest.raises(TypeError, match="must name its stored data") as raised:
-        app.build(*args, strict=True, **options)
-    option, name = re.search(r"pass (\w+)='(.+?)' to ", str(raised.value)).groups()
-    return {option: name}
+        app.build(*args, name="", **options)
+    assert "strict" not in str(raised.value)
+    step = rf"To upgrade from 0\.9\.0, pass {app.option}='(.+?)' to "
+    return re.search(step, str(raised.value))[1]
 
 
 @pytest.mark.slow
-async def test_a_switch_to_strict_with_the_suggested_name_keeps_the_data(app):
-    named = suggested_name(app)
-    assert named == {app.option: app.stored}
-    await app.deploy(strict=True, **named)
-    app.check()
-    await app.deploy()  # a rollback
+async def test_an_upgrade_with_the_suggested_name_keeps_the_data(app):
+    await record_without_a_name(app)
+    assert suggested_name(app) == app.stored
+    await app.deploy()
     app.check()
 
 
 @pytest.mark.slow
-@sampled(pytest.mark.parametrize("earlier", ["a rename", "a move", "nothing"]), all_features)
-async def test_a_switch_to_strict_is_held_back_if_the_data_has_another_name(app, earlier):
+@all_features
+@pytest.mark.parametrize("earlier", ["a rename", "a move", "nothing", "no record"])
+async def test_the_suggested_name_is_held_back_if_the_data_has_another(app, earlier):
     code = {"queue": "billing"} if earlier == "a move" else {"function": "charge"}
-    if earlier == "a rename":
-        await app.deploy(**code, aliases=["bill"])
-    elif earlier == "a move":
-        await record_an_unnamed_move(app, "billing")
+    if earlier in ("a rename", "a move"):
+        await app.deploy(**code)
     else:  # the same deploy renames the function
         code["aliases"] = ["bill"]
         with pytest.raises(TypeError, match=f"under 'bill', pass {app.option}={app.stored!r}"):
-            app.build(**code, strict=True)
-    named = suggested_name(app, **code)
-    if named != {app.option: app.stored}:  # a schedule's name does not depend on its queue
-        (held,) = (await checked(app.client, app.build(**code, strict=True, **named))).held_back
-        assert f"To keep the data, pass {app.option}={app.stored!r}" in held
-    await app.deploy(**code, strict=True, **{app.option: app.stored})
+            app.build(**code, name="")
+    await record_without_a_name(app)
+    if earlier == "no record":
+        await forget_owners(app.client)
+    name = suggested_name(app, **code)
+    if name != app.stored:  # a schedule's name does not depend on its queue
+        report = await checked(app.client, app.build(**code, name=name))
+        assert not report.is_safe
+        advice = f"To keep the data, pass {app.option}={app.stored!r}"
+        assert advice in text.check_text(report, ["shop"], "app")
+    await app.deploy(**code)
     app.check()
 
 
 @pytest.mark.slow
-async def test_a_strict_declaration_starts_with_the_name_that_it_passes(app):
+async def test_a_hold_stops_only_its_declaration_and_loses_nothing(app, logged):
+    await app.deploy("charge")
+    await record_without_a_name(app)
+    await app.deploy("charge", name=app.fresh)
+    # The old schedule still starts the task.
+    assert app.ledger == ([1, 2, 3] if isinstance(app, Schedule) else [1, 2])
+    assert f"To keep the data, pass {app.option}={app.stored!r}" in logged()
+    assert getattr(app, "status", 503) == 503
+    ping = await app.client.tasks.submit("shop", type="app_ping")
+    assert (await app.client.tasks.wait([ping.task_id]))[0].state is TaskState.COMPLETED
+    assert not await app.client.tasks.list(states=[TaskState.DEAD])
+
+    await app.deploy("charge")
+    app.check()
+
+
+@pytest.mark.slow
+async def test_a_hold_ends_when_the_old_data_is_deleted(app, logged):
+    await app.workers.stop()
+    await app.start(app.build("charge", name=app.fresh, aliases=["bill"]))
+    assert "is held back" in logged()
+    await app.delete()
+    await app.cluster.advance(70)  # no restart is needed
+    app.ledger.clear()
+    await app.use()
+    assert app.ledger
+
+
+async def test_a_function_with_two_former_names_must_choose_one(cluster):
+    app = Subscriber(cluster)
+    await app.deploy()
+    await app.deploy("pay", name="pay@shop")
+    merged = app.build("charge", name=app.fresh, aliases=["bill", "pay"])
+    (held,) = (await checked(app.client, merged)).held_back
+    assert "both 'bill@shop' and 'pay@shop'" in held
+
+
+@pytest.mark.slow
+async def test_a_new_declaration_starts_with_the_name_that_it_passes(app):
     await app.workers.stop()
     other = type(app)(app.cluster)
-    await other.deploy("charge", strict=True, **suggested_name(app, "charge"))
+    await other.deploy("charge", name=suggested_name(app, "charge"))
     assert other.ledger
 
 
-def test_the_schedule_of_a_strict_workflow_needs_a_name():
-    agent = Agent(strict=True)
+def test_the_schedule_of_a_workflow_needs_a_name():
+    agent = Agent()
     with pytest.raises(TypeError, match=r"pass name='report' to @agent\.schedule"):
 
         @agent.schedule("0 3 * * *")

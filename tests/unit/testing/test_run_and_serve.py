@@ -211,7 +211,7 @@ async def test_serve_runs_100_coroutines_agents_and_schedules(cluster):
         await ctx.receive()
         seen["mail"] += 1
 
-    @agent.schedule("30 * * * *")
+    @agent.schedule("30 * * * *", name="hourly")
     async def hourly() -> None:
         seen["hourly"] += 1
 

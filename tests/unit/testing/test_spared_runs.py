@@ -17,7 +17,7 @@ from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 from tests.support.strict import claiming_as_last_release
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 @agent.task()

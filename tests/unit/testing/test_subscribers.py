@@ -34,7 +34,7 @@ def recorder(**options: Any) -> tuple[Agent, list[int]]:
     """Return an agent that notes each order, and fails on negative ones."""
     agent, seen = Agent(), list[int]()
 
-    @agent.subscribe("orders", **options)
+    @agent.subscribe("orders", subscription="bill", **options)
     async def bill(order: Order) -> None:
         await asyncio.sleep(1)
         assert order.number >= 0
@@ -56,7 +56,7 @@ async def test_each_message_has_one_task_in_order_wherever_a_worker_crashes(
     async def scenario(cluster: LocalCluster) -> None:
         agent, client = Agent(), cluster.client
 
-        @agent.subscribe("orders")
+        @agent.subscribe("orders", subscription="bill")
         async def bill(ctx: Context, order: Order) -> None:
             if order.number == 1:
                 await ctx.sleep(3_600_000)
@@ -137,7 +137,7 @@ async def test_unordered_tasks_follow_their_own_options(cluster: LocalCluster) -
 async def test_a_plain_function_gets_a_large_value_and_labels(cluster: LocalCluster) -> None:
     agent, seen, large = Agent(), list[object](), bytes(range(256)) * 5_000
 
-    @agent.subscribe("files")
+    @agent.subscribe("files", subscription="store")
     def store(ctx: TaskContext, data: bytes) -> None:
         seen.extend([data == large, ctx.labels])
 

@@ -55,7 +55,7 @@ def warnings(logs):
 
 
 async def test_the_commands_and_suggestions(cluster, capsys):
-    agent, shell = Agent(queue="bank", strict=True), Shell(cluster.client.endpoints)
+    agent, shell = Agent(queue="bank"), Shell(cluster.client.endpoints)
 
     @agent.task(concurrency=Concurrency(key("account")), retry=Retry(1))
     async def transfer(account: str, cents: int) -> str:

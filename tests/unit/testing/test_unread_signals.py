@@ -8,7 +8,7 @@ from agentnode import Agent, Context, PermanentError
 from tests.support.dashboard import dashboard
 from tests.support.pages import Shell
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 @agent.task()

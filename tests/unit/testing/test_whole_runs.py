@@ -14,7 +14,7 @@ from tests.support.doctor import findings_of, has
 from tests.support.pages import Shell
 
 pytestmark = pytest.mark.slow
-agent, ledger = Agent(strict=True), []
+agent, ledger = Agent(), []
 
 
 async def note(text: str) -> None:
@@ -185,9 +185,8 @@ async def test_what_a_lock_waits_for(task, arguments, order):
         assert not await cluster.client.locks.list()
 
 
-@pytest.mark.parametrize("strict", [False, True])
-async def test_a_parent_that_has_caught_the_error_can_be_replayed(strict):
-    other = Agent(queue="other", strict=strict)
+async def test_a_parent_that_has_caught_the_error_can_be_replayed():
+    other = Agent(queue="other")
 
     @other.task()
     async def catching(ctx: Context) -> None:
@@ -262,7 +261,7 @@ async def test_the_key_of_a_workflow_waits():
 
 @pytest.mark.parametrize("overlap", ["skip", "queue", "cancel"])
 async def test_a_schedule_waits_for_cleanups(overlap):
-    scheduled = Agent(queue="scheduled", strict=True)
+    scheduled = Agent(queue="scheduled")
 
     @scheduled.schedule(name="nightly", every_ms=timedelta(minutes=1), overlap=overlap)
     async def nightly(ctx: Context) -> None:
@@ -364,7 +363,7 @@ async def test_the_start_timeout_counts_behind_the_key_of_a_workflow(paused):
 
 @pytest.mark.parametrize("is_agent", [False, True])
 async def test_resuming_a_purged_run_needs_the_right_to_submit(is_agent):
-    other = Agent(queue="other", strict=True)
+    other = Agent(queue="other")
 
     @other.task(retention_ms=1_000)
     async def starter(ctx: Context) -> None:
@@ -401,7 +400,7 @@ async def test_resuming_a_purged_run_needs_the_right_to_submit(is_agent):
 
 @pytest.mark.parametrize("queue", ["default", "other"])
 async def test_a_queue_can_be_deleted_before_a_dead_run_cleans_up(queue):
-    other = Agent(queue="other", strict=True)
+    other = Agent(queue="other")
 
     @other.task(clean_up_after_ms=60_000, concurrency_key="k")
     async def doomed(ctx: Context) -> None:

@@ -130,7 +130,7 @@ def test_a_certain_mistake_is_an_error(function: Callable[..., Any], said: str) 
 
 
 async def test_in_a_spared_run_the_last_of_two_calls_applies(cluster: LocalCluster) -> None:
-    parents, flow = Agent(strict=True), flow_of(lambda: pay.node().args(1).args(2))
+    parents, flow = Agent(), flow_of(lambda: pay.node().args(1).args(2))
 
     @parents.task()
     async def parent(ctx: Context) -> Any:

@@ -11,7 +11,7 @@ from tests.support.showcase import HOSTILE
 from tests.support.workspaces import append, append_slowly, disk  # noqa: F401
 
 pytestmark = pytest.mark.usefixtures("disk")
-agent = Agent(strict=True)
+agent = Agent()
 
 
 def create(root):

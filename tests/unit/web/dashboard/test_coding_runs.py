@@ -12,7 +12,7 @@ from tests.support.pages import Shell
 from tests.support.workspaces import append, disk  # noqa: F401
 
 pytestmark = pytest.mark.usefixtures("disk")
-agent = Agent(strict=True)
+agent = Agent()
 PRIVATE = ".env", ".env.local", ".git/config", "api/.npmrc", "owner-only"
 
 

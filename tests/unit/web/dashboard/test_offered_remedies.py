@@ -43,7 +43,7 @@ async def upload() -> None:
 
 
 def serve(d, body):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(retry=Retry(1))
     async def job(ctx: Context) -> None:
@@ -169,7 +169,7 @@ async def test_a_failed_run_names_its_error_and_offers_a_retry_until_its_cleanup
 
 
 async def test_the_copy_that_lost_a_hedge_offers_no_retry():
-    agent, delays = Agent(strict=True), [0, 100]
+    agent, delays = Agent(), [0, 100]
 
     @agent.task()
     async def lookup() -> None:
@@ -305,7 +305,7 @@ async def test_a_retry_is_offered_only_after_the_checkpoint():
 
 @pytest.mark.parametrize("state", ["failed", "cancelled", "completed"])
 async def test_a_retry_is_offered_only_if_the_workflow_can_resume(state):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(retry=Retry(1))
     async def job(ctx: Context, item: str) -> None:

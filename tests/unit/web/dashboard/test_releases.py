@@ -23,7 +23,7 @@ async def push() -> str:
 
 
 def app(*, is_fixed):
-    agent = Agent(strict=True)
+    agent = Agent()
     step = FunctionType(push.__code__, globals() | {"IS_FIXED": is_fixed})
 
     @agent.task(retry=Retry(1))
@@ -117,7 +117,7 @@ async def test_a_release_keeps_its_first_origin_until_it_is_deleted(site):
 
 
 async def test_a_failed_effect_shows_its_error_as_text(site):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(retry=Retry(2))
     async def change(ctx: Context) -> str:

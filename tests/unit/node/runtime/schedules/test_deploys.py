@@ -36,13 +36,13 @@ def release(number: int, *schedules: str) -> SimpleNamespace:
     async def desk(ctx: Context) -> None:
         await ctx.reply(await ctx.receive_message(), ctx.priority)
 
-    @agent.subscribe("orders", priority=number)
+    @agent.subscribe("orders", priority=number, subscription="ship")
     async def ship(ctx: Context, order: int) -> None:
         seen.append(ctx.priority)
 
     for name in schedules:
         if name == "flow":
-            agent.schedule("@daily")(flow)
+            agent.schedule("@daily", name=name)(flow)
         else:
             agent.schedule("@hourly", name=name, args=[number])(report)
     return SimpleNamespace(agent=agent, report=report, seen=seen)

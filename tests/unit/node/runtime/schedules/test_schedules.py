@@ -46,7 +46,7 @@ async def due_minutes(client: Client, queue: str = "q") -> list[float]:
 def nightly(seen: list, cron: str = "30 2 * * *", text: str = "v1") -> Agent:
     agent = Agent()
 
-    @agent.schedule(cron, tz=ZoneInfo("Europe/Berlin"), args=[text])
+    @agent.schedule(cron, tz=ZoneInfo("Europe/Berlin"), args=[text], name="report")
     async def report(ctx: Context, text: str) -> None:
         seen.append((ctx.schedule, f"{ctx.due_time:%d %H:%M %Z}", text))
 
@@ -114,7 +114,7 @@ async def test_overlapping_workflows_and_their_due_times(cluster, overlap, expec
     def inner():
         return slow.node()
 
-    @agent.schedule(every_ms=timedelta(minutes=10), overlap=overlap)
+    @agent.schedule(every_ms=timedelta(minutes=10), overlap=overlap, name="outer")
     @agent.workflow()
     def outer():
         return inner.node()
@@ -145,7 +145,7 @@ async def test_the_next_run_waits_for_the_exit_handler(cluster, overlap):
     async def set_up() -> None:
         seen.append("set up")
 
-    @agent.schedule(every_ms=minutes(1), overlap=overlap)
+    @agent.schedule(every_ms=minutes(1), overlap=overlap, name="pipeline")
     @agent.workflow(on_exit=tear_down)
     def pipeline():
         return set_up.node()
@@ -158,7 +158,7 @@ async def test_the_next_run_waits_for_the_exit_handler(cluster, overlap):
 async def test_the_cache_keeps_the_results_of_due_times_apart(cluster):
     agent, seen = Agent(), []
 
-    @agent.schedule(every_ms=minutes(1), paused=True)
+    @agent.schedule(every_ms=minutes(1), paused=True, name="report")
     @agent.task(cache_ms=hours(1))
     async def report(ctx: Context) -> None:
         seen.append(ctx.due_time.minute)
@@ -169,23 +169,6 @@ async def test_the_cache_keeps_the_results_of_due_times_apart(cluster):
         await cluster.client.schedules.backfill("report", START - timedelta(minutes=2), START)
         await cluster.settle()
     assert sorted(seen) == [58, 59]
-
-
-async def test_a_default_name_does_not_replace_the_schedule_of_another_queue(cluster):
-    async def cleanup() -> None: ...
-
-    async def drop_indexes(age_days: int = 1) -> None: ...
-
-    async def deploy(queue: str, name: str = "") -> dict[str, str]:
-        agent, function = Agent(queue=queue), cleanup if queue == "billing" else drop_indexes
-        agent.schedule("@daily", name=name)(agent.task(name="cleanup")(function))
-        return await agent.put_schedules()
-
-    await deploy("billing")
-    with pytest.raises(ValueError, match="already starts a task on queue 'billing'"):
-        await deploy("search")
-    assert await deploy("billing") == {"cleanup": "unchanged"}
-    assert await deploy("search", name="cleanup") == {"cleanup": "updated"}
 
 
 async def test_jitter_spreads_the_starts_and_keeps_the_due_times(cluster):
@@ -375,15 +358,15 @@ def test_mistakes_in_a_declaration_are_reported_at_import():
         (lambda: agent.schedule(every=hours(1)), "did you mean 'every_ms'"),
         (lambda: agent.schedule(every_ms=60), "at least 100"),
         (lambda: agent.schedule(every_ms=timedelta(days=400)), "at most 366 days"),
-        (lambda: agent.schedule("@daily", args=[1])(keyed), "apply to a single task"),
+        (lambda: agent.schedule("@daily", name="s", args=[1])(keyed), "apply to a single task"),
         (lambda: agent.task()(keyed), "put @agent.schedule above"),
         (lambda: agent.workflow()(keyed), "put @agent.schedule above"),
         (lambda: agent.schedule("@daily", overlap="drop"), "overlap must be"),
-        (lambda: agent.schedule("@daily")(job), "schedule 'job'.*missing.*'count'"),
+        (lambda: agent.schedule("@daily", name="job")(job), "schedule 'job'.*missing.*'count'"),
     ):
         with pytest.raises((TypeError, ValueError), match=words):
             declare()
-    twice = agent.schedule("@daily", args=[1])(agent.task(name="twice")(job))
+    twice = agent.schedule("@daily", name="twice", args=[1])(agent.task(name="twice")(job))
     agent.schedule("@weekly", name="weekly", args=[7])(twice)
     with pytest.raises(ValueError, match="two schedules are named 'twice'"):
-        agent.schedule("@hourly", args=[1])(twice)
+        agent.schedule("@hourly", name="twice", args=[1])(twice)

@@ -1,4 +1,4 @@
-"""Many strict runs stay right through a crash and then a deploy, although they share a semaphore.
+"""Many runs stay right through a crash and then a deploy, although they share a semaphore.
 
 A run collects quotes concurrently, each under a permit. It charges, waits for a signal and ships,
 and refunds if shipping keeps failing. The second release adds a supplier behind `ctx.patched`."""
@@ -57,7 +57,7 @@ class Shop:
 
 def release(name: str, semaphore: asyncio.Semaphore):
     """Each release also rotates the API key."""
-    agent = Agent(queue="shop", strict=True)
+    agent = Agent(queue="shop")
     shop = Shop(SecretStr(f"key of the {name} release"))
 
     @agent.task(retention_ms=days(1))

@@ -1,4 +1,4 @@
-"""The strict rules of replay."""
+"""Two steps share a key. It is only a name, so each of them has its own outcome."""
 
 from tests.combination.parts import Feature
 
@@ -7,13 +7,8 @@ async def _repeat(text: str) -> str:
     return text
 
 
-class Strict(Feature):
-    """Two steps share a key. It is only a name here, so each of them has its own outcome."""
-
-    name = "strict"
-
-    def agent_options(self, program):
-        return {"strict": True}
+class SameKey(Feature):
+    name = "same_key"
 
     async def between_calls(self, ctx, program, answer):
         answer.notes["repeated"] = [await ctx.step(_repeat, one, key="repeat") for one in "ab"]
