@@ -2,9 +2,12 @@
 
 import asyncio
 
+from agentnode import service
+
 LATENCY_S = 0.05  # each way
 
 
+@service
 class Service:
     """An HTTP API, such as a bank's, that acts once for each idempotency key."""
 
@@ -28,6 +31,7 @@ class Service:
         await asyncio.sleep(LATENCY_S)
 
 
+@service
 class Model:
     """A language model, which never gives the same answer twice."""
 
@@ -44,10 +48,10 @@ class Model:
         return answer
 
 
-async def post_once(ctx, service: Service, request, *, key: str) -> None:
+async def post_once(ctx, system: Service, request, *, key: str) -> None:
     """Call a service as the manual recommends, for the parts of an agent that are correct."""
 
     async def post(request) -> None:
-        await service.post(request, ctx.idempotency_key)
+        await system.post(request, ctx.idempotency_key)
 
     await ctx.once(post, request, key=key, repeatable=True)

@@ -10,11 +10,12 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Context, PermanentError
+from agentnode import Agent, Context, PermanentError, service
 from coord.client import WorkflowFailedError
 from coord.testing import LocalCluster
 
 
+@service
 class Shop:
     """`work(name, before)` has an effect, takes a second, and fails if its name is `broken`."""
 

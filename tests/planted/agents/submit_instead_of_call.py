@@ -1,4 +1,4 @@
-"""A parent starts its children with `submit`, so it starts them again when it restarts."""
+"""A parent submits its children in a step, so it starts them again if that step runs twice."""
 
 import asyncio
 
@@ -19,9 +19,11 @@ invite_corrected = corrected.task(name="invite")(send_invitation)
 
 @mistaken.task()
 async def invite_all(ctx: Context, guests: list[str]) -> None:
-    handles = [await invite.submit(guest) for guest in guests]
-    for handle in handles:
-        await handle.result()
+    async def submit(guest: str) -> str:
+        return (await invite.submit(guest)).task_id
+
+    for task_id in [await ctx.step(submit, guest) for guest in guests]:
+        await invite.handle(task_id).result()
 
 
 @corrected.task(name="invite_all")

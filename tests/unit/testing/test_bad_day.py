@@ -16,7 +16,7 @@ from functools import partial
 
 import pytest
 
-from agentnode import Agent, Concurrency, Context, Node, PermanentError, Retry, days, key
+from agentnode import Agent, Concurrency, Context, Node, PermanentError, Retry, days, key, service
 from coord.client import OutputChunk, OutputEnd, TaskFailedError, TaskState
 from coord.testing import LocalCluster
 
@@ -35,6 +35,7 @@ class Order:
         return self.customer.partition("-")[0]
 
 
+@service
 class World:
     """The model and the bank, and all that was observed outside the cluster."""
 

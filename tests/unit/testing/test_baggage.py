@@ -42,7 +42,7 @@ async def test_it_reaches_all_descendants_and_forks(cluster):
     async def root(ctx: Context) -> None:
         await ctx.call(inner)
         await ctx.publish("news", 1)
-        await app.leaf.submit()
+        await app.leaf.options(idempotency_key=ctx.task_id).submit()
 
     @app.agent.workflow()
     def outer():

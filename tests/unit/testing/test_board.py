@@ -419,7 +419,7 @@ async def test_misuse_in_a_task_names_the_remedy(cluster: LocalCluster) -> None:
 
     @own.task(retry=Retry(1))
     async def inside(ctx: Context) -> None:
-        await ctx.step(lambda: ctx.board.named("b").watch("k"))
+        await ctx.step(lambda: ctx.board.named("b").watch("k"), key="watch")
 
     @own.task()
     async def alone(ctx: Context) -> None:

@@ -12,6 +12,7 @@ from agentnode import Agent, Context, Result, TaskContext, gather, hours, wait_f
 from agentnode.errors import WaitTimeoutError
 from coord.client import WorkflowState
 from tests.support.deployments import check_state, checked_cluster
+from tests.support.observers import fail_until
 
 
 @pytest.fixture
@@ -21,10 +22,9 @@ async def cluster():
 
 
 async def label_in_an_earlier_attempt(ctx: Context) -> Any:
-    seen = await ctx.step(lambda: [ctx.labels["user"], ctx.fencing_token], key="read")
-    if seen[1] == ctx.fencing_token:
-        raise ConnectionError("once")
-    return seen[0]
+    user = await ctx.step(lambda: ctx.labels["user"], key="read")
+    await ctx.step(fail_until, 2)
+    return user
 
 
 async def label_in_a_checkpoint(ctx: Context) -> Any:
@@ -40,10 +40,10 @@ async def no_answer(waiting: Any) -> None:
 
 
 async def harmless(ctx: Context) -> str:
-    ctx.logger.info("working", task=ctx.task_id, number=ctx.attempt, flow=ctx.workflow_id)
+    ctx.logger.info("working", task=ctx.task_id, flow=ctx.workflow_id)
     ctx.emit("thinking")
     await ctx.sleep(1_000, key="pause")
-    await ctx.once("pay", lambda: asyncio.sleep(0))
+    await ctx.step(lambda: ctx.logger.info("working", number=ctx.attempt), key="log")
     return await ctx.step(str.upper, "a")
 
 
@@ -122,7 +122,9 @@ async def test_children_that_are_not_awaited_or_take_signals(cluster) -> None:
         if how in {"plain", "gated"}:
             await ctx.call(plain if how == "plain" else gated)
         else:
-            await (ctx.start(slow) if how == "start" else slow.submit())
+            await (
+                ctx.start(slow) if how == "start" else slow.options(idempotency_key="s").submit()
+            )
 
     cluster.work(agent)
     handles = await parent.map(["plain", "gated", "start", "submit"])

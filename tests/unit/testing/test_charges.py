@@ -9,6 +9,7 @@ from structlog.testing import capture_logs
 from agentnode import Agent, Budget, Context, Retry, TaskContext
 from coord.client import Budget as Amount
 from coord.testing import crash_everywhere
+from tests.support.observers import Ledger
 
 
 async def start(cluster, agent, task, cost=0, **options):
@@ -36,7 +37,7 @@ async def test_charges_add_up_with_a_crash_at_every_point(in_thread, sample):
     @agent.task()
     async def coroutine(ctx: Context) -> None:
         for turn in range(2):
-            await ctx.step(lambda turn: model(ctx, turn), turn)
+            await ctx.step(lambda turn: model(ctx, turn), turn, key="model")
             ctx.charge("usd", 1)
             await ctx.sleep(100)
         ctx.charge("usd", 10)
@@ -44,7 +45,7 @@ async def test_charges_add_up_with_a_crash_at_every_point(in_thread, sample):
     @agent.task()
     def plain(ctx: TaskContext) -> None:
         for turn in range(2):
-            ctx.step(lambda turn: model(ctx, turn), turn)
+            ctx.step(lambda turn: model(ctx, turn), turn, key="model")
             ctx.charge("usd", 1)
             ctx.sleep(100)
         ctx.charge("usd", 10)
@@ -79,7 +80,7 @@ async def test_a_retry_pays_for_the_failed_step_and_again_outside_steps(cluster)
 @pytest.mark.slow
 @pytest.mark.parametrize("end", ["cancel", "timeout", "drain", "lost lease"])
 async def test_charges_count_when_a_run_is_cut_off(cluster, end):
-    agent, calls = Agent(), []
+    agent, calls = Agent(), Ledger()
 
     @agent.task(retry=Retry(1))
     async def think(ctx: Context) -> None:
@@ -183,7 +184,7 @@ async def test_a_charge_that_counts_nowhere_is_logged_and_explained(cluster):
     @agent.task()
     async def think(ctx: Context) -> None:
         for name in ("usd", "uds", "uds", "no\nname"):
-            await ctx.step(lambda name: ctx.charge(name, 5), name)
+            await ctx.step(lambda name: ctx.charge(name, 5), name, key="charge")
 
     with capture_logs() as logs:
         _, handle = await start(cluster, agent, think)
@@ -197,7 +198,7 @@ async def test_a_charge_that_counts_nowhere_is_logged_and_explained(cluster):
 
 @pytest.mark.parametrize(("inner", "outer"), [(1_000, 9_000), (9_000, 1_000)])
 async def test_a_workflow_stops_at_its_own_budget_and_at_that_around_it(cluster, inner, outer):
-    agent, paid = Agent(), []
+    agent, paid = Agent(), Ledger()
 
     @agent.task()
     async def turn(ctx: Context, text: str) -> str:

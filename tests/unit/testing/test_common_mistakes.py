@@ -181,11 +181,11 @@ async def test_a_decorator_does_not_hide_an_installed_application(cluster):
 
 
 async def test_a_failed_lookup_of_a_function_is_recorded_and_retried(cluster):
-    agent = Agent()
+    agent, tools = Agent(), iter([None, abs])
 
     @agent.task()
     async def use_tool(ctx: Context) -> int:
-        return await ctx.step({2: abs}.get(ctx.attempt), -7)
+        return await ctx.step(next(tools), -7)
 
     cluster.work(agent)
     handle = await use_tool.submit()

@@ -36,7 +36,7 @@ async def ask(ctx: Context, model: str = "cent", times: int = 1, fails: bool = F
         await asyncio.sleep(0.25)
         for _ in range(times):
             charge_usage(ctx, None, USAGE, model=model)
-        if fails:
+        if fails and ctx.attempt == 1:
             raise ValueError("the reply is not JSON")
 
     await ctx.step(call)
@@ -63,7 +63,7 @@ async def parent(ctx: Context) -> None:
 async def flaky(ctx: Context) -> None:
     await ask(ctx)
     await ctx.sleep(hours(1))
-    await ask(ctx, fails=ctx.attempt == 1)
+    await ask(ctx, fails=True)
 
 
 @agent.task()

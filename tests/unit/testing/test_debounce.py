@@ -17,6 +17,7 @@ from coord.client import (
 )
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
+from tests.support.observers import Ledger
 from tests.support.web import call, events_in, web_client
 
 RULE = Debounce(key("doc"), quiet_ms=timedelta(seconds=10), max_wait_ms=30_000)
@@ -30,7 +31,7 @@ async def cluster():
 
 
 def program(cluster, busy_s=0, version=""):
-    agent, runs, began = Agent(version=version), [], cluster.now
+    agent, runs, began = Agent(version=version), Ledger(), cluster.now
 
     @agent.task(debounce=RULE)
     async def index(ctx: Context, doc: str | None, edit: int) -> int:
@@ -260,11 +261,14 @@ async def test_http_callers_get_the_result_and_output_of_their_burst(cluster):
 async def test_only_submits_form_bursts(cluster):
     agent, index, runs = program(cluster)
 
+    async def edit(number: int) -> None:
+        await index.submit("b", number)
+
     @agent.task()
     async def parent(ctx: Context) -> list[int]:
         results = await asyncio.gather(ctx.call(index, "a", 1), ctx.call(index, "a", 2))
-        await index.submit("b", 5)
-        await index.submit("b", 6)
+        await ctx.step(edit, 5)
+        await ctx.step(edit, 6)
         return results
 
     @agent.workflow()

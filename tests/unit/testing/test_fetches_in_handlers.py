@@ -11,6 +11,7 @@ from agentnode import Agent, Context, Result, TaskContext
 from coord.client import Delivery, NewMessage, TaskFailedError
 from coord.testing import LocalCluster, Workers, crash_everywhere
 from tests.support.blobs import checked_state
+from tests.support.observers import Ledger, fail_until
 
 
 async def start(cluster: LocalCluster, agent: Agent, *orders: bytes) -> Workers:
@@ -25,7 +26,7 @@ async def start(cluster: LocalCluster, agent: Agent, *orders: bytes) -> Workers:
 @pytest.mark.parametrize("sample", [5, pytest.param(None, marks=pytest.mark.long)])
 async def test_the_order_that_was_charged_is_acknowledged(kind: str, sample: int | None) -> None:
     async def scenario(cluster: LocalCluster) -> None:
-        agent, charged = Agent(), set[bytes]()
+        agent, charged = Agent(), Ledger[bytes]()
 
         @agent.task(retention_ms=60_000)
         async def bill(ctx: Context) -> Result[None]:
@@ -33,9 +34,8 @@ async def test_the_order_that_was_charged_is_acknowledged(kind: str, sample: int
                 return await ctx.client.topics.fetch("orders", "s")
 
             (order,) = await (ctx.step(fetch) if "step" in kind else fetch())
-            await ctx.once(charged.add, order.value, key="charge", repeatable=True)
-            if ctx.attempt == 1:
-                raise ConnectionError
+            await ctx.once(charged.append, order.value, key="charge", repeatable=True)
+            await ctx.step(fail_until, 2)
             await ctx.sleep(5_000)
             return Result(None, publishes=[NewMessage("bills", order.value)], acks=[order])
 
@@ -45,7 +45,7 @@ async def test_the_order_that_was_charged_is_acknowledged(kind: str, sample: int
                 return ctx.client.topics.fetch("orders", "s")
 
             (order,) = ctx.step(fetch) if "step" in kind else fetch()
-            ctx.once(charged.add, order.value, key="charge", repeatable=True)
+            ctx.once(charged.append, order.value, key="charge", repeatable=True)
             ctx.sleep(5_000)
             return Result(None, publishes=[NewMessage("bills", order.value)], acks=[order])
 
@@ -55,7 +55,7 @@ async def test_the_order_that_was_charged_is_acknowledged(kind: str, sample: int
         keys = [one.key for one in await cluster.client.journal.read(handle.task_id)]
         assert ("fetch 1 from orders for s" in keys) == ("step" not in kind)
         (billed,) = (await cluster.client.topics.read("bills")).messages
-        assert charged == {billed.value}
+        assert set(charged) == {billed.value}
 
     await crash_everywhere(scenario, sample=sample)
 
@@ -83,7 +83,7 @@ async def test_a_polling_handler_replays_its_empty_fetches_and_a_large_value() -
 
 @pytest.mark.slow
 async def test_each_approval_stays_with_its_message_in_a_consume_loop() -> None:
-    agent, decided = Agent(), list[tuple[int, str]]()
+    agent, decided = Agent(), Ledger[tuple[int, str]]()
 
     @agent.task()
     async def review(ctx: Context) -> None:
@@ -133,7 +133,7 @@ async def test_a_retry_repeats_a_fetch_that_found_nothing() -> None:
         await ctx.publish("orders", "late")
         offset = found[0].offset
         await ctx.sleep(5_000)
-        return [ctx.attempt, offset]
+        return [await ctx.step(lambda: ctx.attempt, key="attempt"), offset]
 
     async with LocalCluster() as cluster:
         await start(cluster, agent)
@@ -191,15 +191,16 @@ async def test_a_loop_outlives_the_recording_of_its_fetches(
     monkeypatch: pytest.MonkeyPatch, has_outcomes: bool
 ) -> None:
     monkeypatch.setattr("agentnode.handler.fetches._MAX_ENTRIES", 2)
-    agent, seen = Agent(), set[int]()
+    agent, seen, starts = Agent(), set[int](), []
 
     @agent.task()
     async def drain(ctx: Context) -> int:
+        starts.append(ctx.task_id)
         while found := await ctx.client.topics.fetch("orders", "s"):
             await ctx.step(abs, 1, key=f"step {found[0].offset * has_outcomes}")
             seen.add(found[0].offset)
             await ctx.client.topics.ack(found)
-        assert ctx.attempt > 1
+        assert len(starts) > 1
         return len(seen)
 
     async with LocalCluster() as cluster:

@@ -40,7 +40,7 @@ def counting(text: str):
 @agent.task(retry=Retry(1))
 async def research(ctx: Context) -> int:
     texts = [await ctx.step(think, step) for step in range(5)]
-    submitted = await count.submit(texts[0])
+    submitted = await count.options(idempotency_key=ctx.task_id).submit(texts[0])
     called = await ctx.call(count, texts[1]) + await ctx.call(counting, texts[2])
     return called + await submitted.result()
 

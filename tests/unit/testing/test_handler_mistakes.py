@@ -9,6 +9,7 @@ from agentnode import Agent, Context, TaskContext, TaskFailedError
 from coord.cli.exits import explain
 from coord.client import NotFoundError
 from coord.testing import LocalCluster
+from tests.support.observers import Ledger
 
 
 @pytest.fixture
@@ -19,7 +20,7 @@ async def cluster():
 
 @pytest.mark.parametrize("use", [None, bool, "Dear {}".format, lambda answer: answer])
 async def test_no_effect_follows_an_approval_without_await(cluster, use):
-    agent, sent = Agent(), []
+    agent, sent = Agent(), Ledger()
 
     @agent.task()
     async def reply(ctx: Context) -> None:
@@ -36,7 +37,7 @@ async def test_no_effect_follows_an_approval_without_await(cluster, use):
 
 @pytest.mark.parametrize("start", [lambda call: call, asyncio.create_task, asyncio.shield])
 async def test_an_approval_may_be_awaited_after_an_effect(cluster, start):
-    agent, sent = Agent(), []
+    agent, sent = Agent(), Ledger()
 
     @agent.task()
     async def reply(ctx: Context) -> str:

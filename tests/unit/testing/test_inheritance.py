@@ -56,7 +56,7 @@ async def test_every_kind_of_descendant_has_the_labels_and_the_tenant(cluster, r
             await ctx.call(pay),
             await ctx.call(pay.options(hedge_after_ms=minutes(9))),
             await ctx.call(outer),
-            await (await pay.submit()).result(),
+            await (await pay.options(idempotency_key=ctx.task_id).submit()).result(),
         ]
 
     cluster.work(agent, slots=50)
@@ -114,22 +114,26 @@ async def test_a_child_does_not_wait_for_the_slot_of_its_ancestor(cluster, how):
     def flow():
         return leaf.map([1, 2])
 
+    async def leaves(ctx: Context) -> list:
+        keyed = {n: leaf.options(idempotency_key=f"{ctx.task_id}/{n}") for n in (1, 2)}
+        return [await one.submit(number) for number, one in keyed.items()]
+
     @agent.task(limits={"slot": 1})
-    async def middle() -> None:
-        await gather(*await leaf.map([1, 2]))
+    async def middle(ctx: Context) -> None:
+        await gather(*await leaves(ctx))
 
     @agent.task(limits={} if how.startswith("block") else {"slot": 1}, **TENANT)
     async def parent(ctx: Context, tenant: str) -> None:
         if how == "submit":
-            await (await middle.submit()).result()
+            await (await middle.options(idempotency_key=ctx.task_id).submit()).result()
         elif how == "call":
             await asyncio.gather(ctx.call(leaf, 1), ctx.call(leaf, 2))
         elif how == "workflow":
-            await (await flow.start()).result()
+            await (await flow.start(id=f"of-{ctx.task_id}")).result()
         else:
-            early = await leaf.map([1, 2]) if how == "block after submit" else []
+            early = await leaves(ctx) if how == "block after submit" else []
             async with ctx.limit("slot"):
-                await gather(*(early or await leaf.map([1, 2])))
+                await gather(*(early or await leaves(ctx)))
 
     cluster.work(agent, slots=20)
     for _ in range(2):

@@ -148,7 +148,8 @@ async def test_a_full_cluster_accepts_the_large_children_of_a_running_task() -> 
     async def parent(ctx: Context) -> int:
         runs.append(1)
         await asyncio.sleep(10)
-        task, flow = await measure.submit(BIG), await measuring.start(BIG)
+        task = await measure.options(idempotency_key="child").submit(BIG)
+        flow = await measuring.start(BIG, id="child")
         return await task.result() + await flow.result()
 
     async with LocalCluster() as cluster, cluster.work(own), cluster.work(agent):

@@ -31,6 +31,7 @@ from coord.client.workflows.workflows import GET_WORKFLOW, NODE_RESULTS
 from coord.common.pointers import MAX_INLINE_BYTES, MAX_VALUE_BYTES, TOO_LARGE_TO_SHOW
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
+from tests.support.observers import Ledger
 
 SIZE = MAX_INLINE_BYTES + 1_000
 BIG = "x" * SIZE
@@ -113,7 +114,7 @@ async def test_a_resubmit_is_idempotent_and_leaves_no_upload() -> None:
 async def test_steps_effects_and_children_replay_after_a_crash_and_in_a_fork() -> None:
     own = Agent(queue="q")
     child = own.task(name="child")(make.function)
-    ran = []
+    ran = Ledger()
 
     async def produce(letter: str) -> str:
         ran.append(letter)

@@ -31,7 +31,7 @@ async def test_a_child_may_repeat_a_label_that_its_parent_inherited(cluster, roo
     @agent.task(limits={"slot": 1})
     async def middle(ctx: Context) -> str:
         labels = ctx.labels if root_holds else ANN
-        return await (await leaf.options(labels=labels).submit()).result()
+        return await (await leaf.options(labels=labels, idempotency_key="leaf").submit()).result()
 
     @agent.workflow()
     def flow():
@@ -39,7 +39,8 @@ async def test_a_child_may_repeat_a_label_that_its_parent_inherited(cluster, roo
 
     @agent.task(labels=ANN, limits={"slot": 1} if root_holds else {})
     async def root() -> str:
-        return await (await (flow.start() if is_node else middle.submit())).result()
+        child = middle.options(idempotency_key="middle")
+        return await (await (flow.start(id="flow") if is_node else child.submit())).result()
 
     cluster.work(agent)
     assert await (await root.submit()).result(timeout_ms=10_000) == "done"
@@ -55,7 +56,8 @@ async def test_a_block_with_an_inherited_label_does_not_hold_up_a_child(cluster)
         async with ctx.limit("slot"):
             if depth == 2:
                 return "done"
-            return await (await descend.options(labels=ANN).submit(2)).result()
+            child = descend.options(labels=ANN, idempotency_key="child")
+            return await (await child.submit(2)).result()
 
     cluster.work(agent)
     assert await (await descend.options(labels=ANN).submit(0)).result(timeout_ms=10_000) == "done"
@@ -67,7 +69,7 @@ async def test_a_block_excludes_an_earlier_child_that_sets_the_label(cluster):
     @agent.task(labels=ANN, delay_ms=100)
     async def write(ctx: Context, who: str) -> None:
         if who == "parent":
-            await write.submit("child")
+            await write.options(idempotency_key="child").submit("child")
         async with ctx.limit("slot"):
             events.append(who)
             await asyncio.sleep(1)

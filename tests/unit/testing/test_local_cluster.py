@@ -27,6 +27,7 @@ from coord.common import clock
 from coord.core.batch import Batch
 from coord.core.machine import Machine
 from coord.testing import LocalCluster, StuckTestError, crash_everywhere
+from tests.support.observers import Ledger
 
 
 async def test_a_long_wait_takes_its_time_on_the_clock_only(cluster: LocalCluster) -> None:
@@ -69,7 +70,7 @@ async def test_a_lease_ends_when_its_worker_is_killed(cluster: LocalCluster) -> 
     async def long(ctx: Context) -> int:
         begun.append(cluster.now)
         await asyncio.sleep(60)
-        return ctx.attempt
+        return await ctx.step(lambda: ctx.attempt, key="attempt")
 
     workers = cluster.work(agent)
     handle = await long.submit()
@@ -94,7 +95,7 @@ async def test_a_crash_unwinds_async_generators(cluster: LocalCluster) -> None:
     @agent.task()
     async def stream(ctx: Context) -> list[int | str]:
         try:
-            return left.copy() if ctx.attempt > 1 else [await anext(events(1))]
+            return left.copy() if cluster.crashes else [await anext(events(1))]
         finally:
             left.append("handler")
 
@@ -111,7 +112,7 @@ async def test_a_killed_handler_gets_no_further_turn(cluster: LocalCluster) -> N
 
     @agent.task()
     async def stubborn(ctx: Context) -> None:
-        if ctx.attempt > 1:
+        if cluster.crashes:
             return
         helper = asyncio.create_task(child())
         try:
@@ -144,7 +145,7 @@ async def test_the_locks_of_a_crashed_worker_are_released(cluster: LocalCluster)
     @agent.task()
     async def hold(ctx: Context) -> int:
         async with cluster.client.locks.lock("one", wait_ms=minutes(1)) as grant:
-            if ctx.attempt == 1:
+            if not cluster.crashes:
                 await cluster.crash()
             return grant.fencing_token
 
@@ -155,11 +156,12 @@ async def test_the_locks_of_a_crashed_worker_are_released(cluster: LocalCluster)
 
 async def test_a_client_of_the_test_survives_the_handlers_that_use_it() -> None:
     async def test(cluster: LocalCluster) -> None:
-        agent, client = Agent(), cluster.client
+        agent, client, starts = Agent(), cluster.client, []
 
         @agent.task()
         async def write(ctx: Context) -> None:
-            await client.kv.put("key", b"%d" % ctx.attempt)
+            starts.append(ctx.task_id)
+            await client.kv.put("key", b"%d" % len(starts))
 
         cluster.work(agent)
         await (await write.submit()).result()
@@ -174,7 +176,7 @@ async def test_a_client_of_the_test_survives_the_handlers_that_use_it() -> None:
 @pytest.mark.slow
 async def test_a_plain_function_crashes_where_it_talks_to_the_cluster() -> None:
     async def test(cluster: LocalCluster) -> None:
-        agent, calls = Agent(), []
+        agent, calls = Agent(), Ledger()
 
         def act(number: int) -> int:
             calls.append(number)
@@ -275,7 +277,7 @@ async def history(seed: int) -> tuple[Any, ...]:
 
         @agent.task(retry=Retry(50), limits={"api": 1})
         async def square(ctx: Context, number: int) -> int:
-            events.append((number, ctx.attempt, cluster.now))
+            events.append((number, cluster.now))
             async with asyncio.TaskGroup() as group:
                 group.create_task(asyncio.sleep(number))
                 group.create_task(ctx.step(abs, -number))
@@ -336,7 +338,7 @@ async def test_the_cluster_works_again_after_a_time_without_a_leader(
     @agent.task()
     async def wait(ctx: Context) -> int:
         await asyncio.sleep(10)
-        return ctx.attempt
+        return await ctx.step(lambda: ctx.attempt, key="attempt")
 
     cluster.work(agent)
     handle = await wait.submit()

@@ -1,24 +1,23 @@
-"""Warnings about behavior that programs may rely on, but that can lose or repeat work."""
+"""Warnings and errors about behavior that can lose or repeat work."""
 
 import asyncio
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
 from pydantic import SecretStr
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Budget, Context, Rate, Result, Results, wait_for
+from agentnode import Agent, Budget, Context, Rate, Result, Results, TaskFailedError, wait_for
 from agentnode.base.task_warnings import warn_once_per_process
 from coord.client.serializer import doubts
 from coord.workflow.problems import DefinitionWarning
-from tests.support.deploys import Deploys
 
 both_ways = pytest.mark.parametrize("is_wrong", [True, False])
 
 
-@pytest.fixture
-async def app(cluster):
-    return Deploys(cluster)
+def fails_if(is_wrong: bool, text: str):
+    return pytest.raises(TaskFailedError, match=text) if is_wrong else nullcontext()
 
 
 @pytest.fixture(autouse=True)
@@ -34,18 +33,22 @@ def warned():
 
 
 @both_ways
-async def test_a_timeout_that_is_not_recorded(app, warned, is_wrong):
-    async def body(ctx):
-        step = asyncio.create_task(ctx.step(app.slowly, "a", 5))
+async def test_a_timeout_that_is_not_recorded(cluster, is_wrong):
+    agent = Agent()
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        step = asyncio.create_task(ctx.step(asyncio.sleep, 5))
         await asyncio.wait([step], timeout=1 if is_wrong else 10)
         await step
 
-    await app.deploy(body)
-    assert warned("outlived a timeout") == is_wrong
+    cluster.work(agent)
+    with fails_if(is_wrong, "outlived a timeout"):
+        await (await work.submit()).result()
 
 
 @both_ways
-async def test_a_submit_that_a_restart_repeats(cluster, warned, is_wrong):
+async def test_a_submit_that_a_restart_repeats(cluster, is_wrong):
     agent = Agent()
 
     @agent.task()
@@ -55,12 +58,11 @@ async def test_a_submit_that_a_restart_repeats(cluster, warned, is_wrong):
     async def parent(ctx: Context) -> None:
         await (notify if is_wrong else notify.options(idempotency_key="n")).submit()
         await ctx.sleep(1_000)
-        await ctx.sleep(1_000)
-        await notify.submit()  # only the last run gets here
 
     cluster.work(agent)
-    await (await parent.submit()).result()
-    assert warned("the work runs twice") == is_wrong
+    with fails_if(is_wrong, "every replay would submit it again"):
+        await (await parent.submit()).result()
+    assert len(await cluster.client.tasks.list()) == (1 if is_wrong else 2)
 
 
 @both_ways
@@ -118,20 +120,16 @@ async def test_a_missing_field_in_the_input_of_a_child_workflow(cluster, warned,
 
 
 @both_ways
-async def test_an_effect_in_a_cached_task_is_reported_once_for_many_tasks(cluster, is_wrong):
+async def test_an_effect_in_a_cached_task(cluster, is_wrong):
     agent = Agent()
 
     @agent.task(cache_ms=1_000 * is_wrong)
-    async def pay(ctx: Context, order: int) -> None:
+    async def pay(ctx: Context) -> None:
         await ctx.once("pay", lambda: asyncio.sleep(0))
 
     cluster.work(agent)
-    with capture_logs() as logs:
-        for orders in range(5), [5]:
-            await pay.map(orders)
-            await cluster.advance(601 if is_wrong and 0 in orders else 1)
-    counts = [one.get("suppressed", 0) for one in logs if "cache hit skips" in one["event"]]
-    assert counts == ([0, 4] if is_wrong else [])
+    with fails_if(is_wrong, "a cache hit skips it"):
+        await (await pay.submit()).result()
 
 
 @both_ways

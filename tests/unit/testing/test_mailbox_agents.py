@@ -12,6 +12,7 @@ from agentnode import Agent, Context, PermanentError, Retry, TaskContext
 from coord.client import NewMessage, OutputChunk, TaskState
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.blobs import checked_state
+from tests.support.observers import fail_until
 
 
 @pytest.fixture
@@ -56,7 +57,7 @@ async def test_a_message_that_arrives_as_the_agent_ends_starts_another(
     async def once(ctx: Context) -> None:
         seen.append((ctx.task_id, await ctx.receive()))
         if len(seen) == 1:
-            await ctx.client.mailboxes.send("m", 2)
+            await ctx.client.mailboxes.send("m", 2, message_id="second")
             if end == "cancel":
                 await ctx.client.tasks.cancel(ctx.task_id)
             if end == "fail":
@@ -155,8 +156,7 @@ async def test_a_restart_keeps_signals_and_resets_attempts(cluster: LocalCluster
 
     @agent.task(retry=Retry(2))
     async def rounds(ctx: Context, number: int) -> str:
-        if ctx.attempt == 1:
-            raise OSError
+        await ctx.step(fail_until, 2)
         if number < 8:
             ctx.restart(await ctx.call(double, number))
         return f"{number} {await ctx.wait('go')}"
@@ -183,8 +183,7 @@ async def test_a_restart_clears_the_last_error(cluster: LocalCluster) -> None:
     async def recover(ctx: Context, is_well: bool = False) -> None:
         if is_well:
             await ctx.wait("never")
-        if ctx.attempt == 1:
-            raise OSError
+        await ctx.step(fail_until, 2)
         ctx.restart(True)
 
     cluster.work(agent)
@@ -236,7 +235,7 @@ async def test_the_work_for_each_message_is_constant(count: int) -> None:
 
     @agent.mailbox("m")
     async def counter(ctx: Context, total: int = 0) -> None:
-        left = ctx.handover.journal_length if ctx.handover else 0
+        left = len(await cluster.client.journal.read(ctx.task_id))
         work["journal"] = max(work["journal"], left)
         for _ in range(batch):
             total += await ctx.receive(returns=int)

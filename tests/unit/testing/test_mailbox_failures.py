@@ -9,13 +9,15 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Context, PermanentError, Retry, TaskContext, WaitTimeoutError
+from agentnode import Agent, Context, PermanentError, Retry, TaskContext, WaitTimeoutError, service
 from coord.client import CoordError, InvalidArgumentError, TaskFailedError, TaskFilter, TaskState
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
+from tests.support.observers import Ledger
 from tests.support.old_rules import found_at
 
 
+@service
 class Shop:
     """An agent that collects items, and fails on those in `broken`."""
 
@@ -391,7 +393,7 @@ async def test_a_message_with_an_id_fails_repeatedly_as_one_dead_letter(shop: Sh
 
 
 async def test_an_older_instance_cannot_take_a_dead_letter_with_effects(shop: Shop) -> None:
-    agent, paid, can_pay = Agent(), list[int](), False
+    agent, paid, can_pay = Agent(), Ledger[int](), False
 
     @agent.mailbox("till", queue="tills", retry=Retry(1))
     async def till(ctx: Context) -> None:

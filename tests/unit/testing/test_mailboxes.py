@@ -372,15 +372,16 @@ async def test_large_messages_and_states_leave_no_blobs(cluster: LocalCluster) -
 
 
 async def test_a_commit_that_has_lost_its_delivery_publishes_nothing(cluster: LocalCluster) -> None:
-    agent, topics = Agent(), cluster.client.topics
+    agent, topics, starts = Agent(), cluster.client.topics, []
 
     @agent.task()
     async def bill(ctx: Context) -> Result[int]:
         got = await ctx.client.topics.fetch("orders", "s", wait_ms=5_000)
-        if ctx.attempt == 1:
+        starts.append(ctx.task_id)
+        if len(starts) == 1:
             await topics.ack(await topics.fetch("orders", "s", wait_ms=None))  # after the ack wait
             await topics.publish("orders", 2)
-        return Result(ctx.attempt, publishes=[NewMessage("bills", got[0].value)], acks=got)
+        return Result(len(starts), publishes=[NewMessage("bills", got[0].value)], acks=got)
 
     await topics.subscribe("orders", "s", ack_wait_ms=1_000)
     await topics.publish("orders", 1)

@@ -26,6 +26,7 @@ from coord.client import TaskFailedError
 from coord.testing import crash_everywhere
 from tests.support.cross_products import sampled
 from tests.support.middleware import Recorder
+from tests.support.observers import Ledger
 from tests.support.pages import Page
 
 both_forms = pytest.mark.parametrize("form", ["coroutine", "thread"])
@@ -39,7 +40,7 @@ resource: ContextVar[str] = ContextVar("resource")
 
 def shop(form, *middleware):
     """Return an agent, a task that makes every kind of call, and the functions that have run."""
-    agent, ran = Agent(middleware=middleware), []
+    agent, ran = Agent(middleware=middleware), Ledger()
 
     def look():
         ran.append("look")
@@ -199,7 +200,7 @@ async def test_an_error_is_new_once_for_each_middleware(cluster):
     @agent.task(retry=Retry(2))
     async def parse(ctx: Context) -> None:
         async with asyncio.TaskGroup() as group:
-            group.create_task(ctx.step(lambda: ctx.step(int, "x")))
+            group.create_task(ctx.step(lambda: ctx.step(int, "x"), key="outer"))
 
     cluster.work(agent)
     with pytest.raises(TaskFailedError):
@@ -401,7 +402,7 @@ async def test_dependencies_reach_steps_on_other_threads(cluster):
 
     @agent.task(retry=Retry(1))
     async def coroutine(ctx: Context) -> str:
-        return await ctx.step(lambda: asyncio.to_thread(use))
+        return await ctx.step(lambda: asyncio.to_thread(use), key="use")
 
     cluster.work(agent)
     for handle in await thread.submit(), await coroutine.submit():

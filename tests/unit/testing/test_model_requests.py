@@ -55,7 +55,7 @@ async def outside_steps(ctx: Context) -> None:
 
 @agent.task(**TOKENS)
 async def misspelled(ctx: Context) -> None:
-    await ctx.step(lambda: request(ctx, "billed", budget="tokns"))
+    await ctx.step(lambda: request(ctx, "billed", budget="tokns"), key="ask")
 
 
 @agent.task(**TOKENS)

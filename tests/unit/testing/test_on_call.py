@@ -10,6 +10,7 @@ import pytest
 from agentnode import Agent, Context, Node, Result, Retry, approve, hours
 from coord.client import Budget, WorkflowFailedError
 from coord.testing import LocalCluster
+from tests.support.observers import Ledger
 from tests.support.outages import Shop, follow_advice, shop
 
 __all__ = ["shop"]
@@ -123,7 +124,7 @@ async def test_a_list_shows_an_exhausted_budget(cluster: LocalCluster, shop: Sho
 
 
 async def test_an_unfinished_effect_names_its_cause_and_remedy(cluster: LocalCluster) -> None:
-    agent, outages, options = Agent(version=None), [OSError("503")], {"repeatable": False}
+    agent, outages, options = Agent(version=None), Ledger([OSError("503")]), {"repeatable": False}
 
     async def send() -> str:
         if outages:

@@ -27,15 +27,15 @@ def task_with(options):
     return Agent().task()(handler).options(**options)
 
 
+def subscribe(**options):
+    return Agent().subscribe("t", subscription="s", **options)
+
+
 DECLARED = {
     "@agent.task": lambda options: Agent().task(**options),
     "@agent.mailbox": lambda options: Agent().mailbox("m", **options),
-    "@agent.subscribe": lambda options: Agent().subscribe(
-        "t", subscription="s", ordered=False, **options
-    ),
-    "@agent.subscribe(ordered=True)": lambda options: Agent().subscribe(
-        "t", subscription="s", **options
-    ),
+    "@agent.subscribe": lambda options: subscribe(ordered=False, **options),
+    "@agent.subscribe(ordered=True)": lambda options: subscribe(**options),
     "@chat_task": lambda options: chat_task(Agent(), conversations="c", **options),
     "@agent.schedule": lambda options: Agent().schedule("@daily", name="s")(task_with(options)),
     "ctx.call": lambda options: task_with(options).as_child(),

@@ -163,7 +163,8 @@ async def test_called_children_with_the_key_run_within_the_turn(cluster: LocalCl
         first = await ctx.start(desk.reply.options(delay_ms=500), ticket.model_copy())
         await ctx.call(desk.reply, Ticket(customer="c1", number=2))
         await first.result()
-        await desk.reply.submit(Ticket(customer="c1", number=4))  # this one joins the line
+        later = desk.reply.options(idempotency_key="later")
+        await later.submit(Ticket(customer="c1", number=4))  # this one joins the line
 
     await split.submit(ticket(1))
     await desk.reply.submit(ticket(3))

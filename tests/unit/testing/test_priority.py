@@ -114,7 +114,7 @@ async def test_running_retrying_and_suspended_tasks_resume_with_it():
     @agent.task()
     async def job(ctx: Context) -> None:
         seen.append(ctx.priority)
-        if ctx.attempt == 1:
+        if len(seen) == 1:
             assert await cluster.client.tasks.set_priority(ctx.task_id, 1) is TaskState.CLAIMED
             raise OSError("try again")
         await ctx.sleep(120_000)

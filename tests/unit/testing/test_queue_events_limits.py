@@ -99,7 +99,8 @@ async def test_a_failing_notifier_causes_no_loop(queue, through):
         if through == "approval":
             await ctx.approve("forward", 1)
         else:
-            await (send.submit() if through == "child" else escalate.start())
+            child = send.options(idempotency_key=ctx.task_id)
+            await (child.submit() if through == "child" else escalate.start(id=ctx.task_id))
 
     async with checked_cluster() as cluster:
         cluster.work(app)

@@ -266,7 +266,8 @@ async def test_a_failing_receiver_of_a_notifiers_message_causes_no_loop(through)
         await ctx.receive_message(returns=str)
         if through == "agent":
             raise PermanentError("down")
-        await (fail.submit() if through == "child" else escalate.start())
+        child = fail.options(idempotency_key=ctx.task_id)
+        await (child.submit() if through == "child" else escalate.start(id=ctx.task_id))
 
     @app.subscribe("alerts", subscription="page")
     async def page(message: str) -> None:

@@ -11,6 +11,7 @@ from agentnode import Agent, Context, PermanentError, Retry, approve, gather
 from coord.client import CoordError, FailedPreconditionError, TaskFailedError, WorkflowFailedError
 from coord.testing import LocalCluster
 from tests.support.cross_products import sampled
+from tests.support.observers import Tally
 
 
 @pytest.fixture
@@ -82,7 +83,7 @@ async def test_the_order_of_a_set_does_not_make_another_call(cluster):
 @pytest.mark.slow
 @pytest.mark.parametrize("top", ["parent", "flow", "outer"])
 async def test_a_failed_id_continues_once_the_bug_is_fixed(cluster, top):
-    agent, calls, broken = Agent(), Counter(), True
+    agent, calls, broken = Agent(), Tally(), True
 
     @agent.task()
     async def optional() -> None:

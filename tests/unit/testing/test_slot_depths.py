@@ -54,10 +54,11 @@ def nested(path: list[str]):
 async def start(ctx: Context, how: str, path: list[str]):
     kind, _, tenant = how.partition(" ")
     labels = {"": {}, "ann": ANN, "bob": BOB, "copied-bob": {**ctx.labels, **BOB}}[tenant]
+    name = f"child-of-{ctx.task_id}"
     if kind in ("flow", "nested"):
-        return await {"flow": flow, "nested": nested}[kind].start(path, attributes=labels)
+        return await {"flow": flow, "nested": nested}[kind].start(path, id=name, attributes=labels)
     limits = {"slot": 1} if kind == "holder" else {}
-    return await run.options(labels=labels, limits=limits).submit(path)
+    return await run.options(labels=labels, limits=limits, idempotency_key=name).submit(path)
 
 
 PATHS = [

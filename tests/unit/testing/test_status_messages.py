@@ -24,7 +24,7 @@ async def test_a_handler_that_has_ended_during_an_outage_is_not_stuck(cluster):
             async with ctx.workspace():
                 await ctx.step(asyncio.sleep, 3)
         finally:
-            ended.append(ctx.attempt)
+            ended.append(ctx.task_id)
 
     cluster.work(agent, lease_ttl_ms=5_000)
     handle = await edit.submit()
@@ -34,7 +34,7 @@ async def test_a_handler_that_has_ended_during_an_outage_is_not_stuck(cluster):
         await cluster.advance(120)
     await handle.result()
     events = [line["event"] for line in logs]
-    assert (ended, "task dropped" in events) == ([1, 2], True)
+    assert (ended, "task dropped" in events) == ([handle.task_id] * 2, True)
     assert [one for one in events if "keeps its slot" in one] == []
 
 
@@ -55,7 +55,7 @@ async def test_a_handler_that_waits_for_the_cluster_is_not_stuck(cluster, kind, 
 
     @agent.task()
     def plain(ctx: TaskContext) -> None:
-        ctx.step(lambda: ctx._on_loop(asyncio.sleep(3)))
+        ctx.step(lambda: ctx._on_loop(asyncio.sleep(3)), key="nap")
 
     cluster.work(agent, lease_ttl_ms=5_000)
     await {"effect": effect, "lock": lock, "plain": plain}[kind].submit()

@@ -22,6 +22,7 @@ from coord.node.history import capture, search
 from coord.testing import LocalCluster
 from tests.support import parking
 from tests.support.history import finish, ids
+from tests.support.observers import fail_until
 
 agent = Agent(queue="q")
 
@@ -35,8 +36,7 @@ async def flaky(ctx: Context, text: str) -> str:
     answer = await ctx.step(think)
     ctx.charge("tokens", 1)
     await ctx.sleep(60_000)
-    if ctx.attempt < 3:
-        raise RuntimeError(f"failure {ctx.attempt}")
+    await ctx.step(fail_until, 3)
     return answer[:4]
 
 

@@ -103,7 +103,7 @@ async def needs_all_attempts(ctx: Context) -> None:
 
 @agent.task(retry=Retry(1, max_lost_leases=1), attempt_timeout_ms=2_000)
 async def fragile(ctx: Context) -> None:
-    await ctx.step(lambda: None)
+    await ctx.step(lambda: None, key="nothing")
 
 
 @pytest.mark.parametrize("function", [needs_all_attempts, fragile])
@@ -140,7 +140,7 @@ async def test_a_task_whose_retries_fail_by_themselves_is_a_failure():
 @agent.task()
 async def clocks(ctx: Context) -> list[float]:
     await ctx.sleep(5_000)
-    outside = await ctx.step(lambda: datetime.now(UTC).timestamp())
+    outside = await ctx.step(lambda: datetime.now(UTC).timestamp(), key="clock")
     return [outside, (await ctx.now()).timestamp()]
 
 
@@ -211,8 +211,8 @@ async def test_a_signal_comes_after_a_long_timeout_if_the_scenario_expects_it(ex
 @agent.task()
 async def without_steps(ctx: Context) -> int:
     await asyncio.sleep(1)
-    calls.append(ctx.attempt)
-    return ctx.attempt
+    calls.append(ctx.fencing_token)
+    return ctx.fencing_token
 
 
 async def test_a_worker_freezes_in_a_handler_without_steps():

@@ -16,6 +16,7 @@ from coord.client import FailedPreconditionError
 from coord.testing import explore
 from coord.testing.exploring import scheduling, trial
 from coord.testing.exploring.faults import Kind, spot_of
+from tests.support.observers import fail_until
 
 pytestmark = pytest.mark.slow
 
@@ -47,13 +48,12 @@ async def bill(ctx: Context) -> None:
 @agent.task()
 def bill_with_lock(ctx: TaskContext) -> None:
     with ledger_lock:
-        ctx.step(lambda: payments.append(1))
+        ctx.step(lambda: payments.append(1), key="pay")
 
 
 @agent.task()
 def wait_for_release(ctx: TaskContext) -> None:
-    ctx.step(int)
-    if ctx.attempt > 1:
+    if ctx.step(fail_until, 1) > 1:
         released.wait()
 
 
@@ -129,7 +129,7 @@ async def test_a_successor_can_wait_for_the_lock_of_a_frozen_thread():
 async def test_a_thread_that_blocks_forever_is_stuck(monkeypatch):
     monkeypatch.setattr(scheduling, "_MOST_STALLS", 1)
     monkeypatch.setattr(scheduling, "_BLOCKED_PATIENCE_S", 1e-9)
-    seed = f"0 fail@{spot_of('wait_for_release 1', 'before step int')}.1"
+    seed = f"0 fail@{spot_of('wait_for_release 1', 'before step fail_until')}.1"
     try:
         with pytest.raises(AssertionError, match=r"(?s)is stuck.*wait_for_release"):
             await explore(functools.partial(runs, function=wait_for_release), seed=seed)

@@ -137,8 +137,7 @@ async def waits(ctx: Context) -> None:
 
 @agent.task()
 async def hangs(ctx: Context) -> None:
-    await ctx.step(lambda: None)
-    if ctx.attempt > 1:
+    if await ctx.step(lambda: ctx.attempt, key="attempt") > 1:
         await asyncio.Event().wait()
 
 
@@ -180,17 +179,9 @@ async def unrepeatable(ctx: Context) -> None:
     await ctx.step(str, uuid.uuid4().hex)  # agentnode: ignore
 
 
-@agent.task()
-async def submits(ctx: Context) -> None:
-    await waits.submit()
-    await ctx.step(lambda: None)
-
-
 @pytest.mark.slow
 async def test_warnings_about_unsafe_code_are_failures():
     assert "calls datetime.now() outside a step" in str(await failure(running(dated)))
-    error = await failure(running(submits), without=CRASHES_ONLY)
-    assert "unsafe code: task 'submits': an interrupted handler submits" in str(error)
 
 
 @pytest.mark.slow

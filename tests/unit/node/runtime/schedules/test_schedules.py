@@ -27,6 +27,7 @@ from coord.core.tasks import labels
 from coord.node.metrics.cluster import CLUSTER
 from coord.testing import LocalCluster
 from coord.testing.cluster import START
+from tests.support.observers import Ledger
 
 TASK = TaskSpec("q")
 
@@ -100,7 +101,7 @@ async def test_a_redeploy_keeps_the_pause_and_the_counters(cluster):
     ],
 )
 async def test_overlapping_workflows_and_their_due_times(cluster, overlap, expected):
-    agent, seen = Agent(), []
+    agent, seen = Agent(), Ledger()
 
     async def note(due):
         seen.append(tuple((one - START) // timedelta(minutes=1) for one in (due, cluster.now)))
