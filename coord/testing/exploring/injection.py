@@ -31,10 +31,7 @@ from coord.testing.exploring.workers import Attempt, ExposedProcess, current_att
 _REORDER_S: Final = 0.001
 _BUSY_S: Final = 60  # a handler that ends sooner was probably not woken by a timeout
 # The first words of the subjects of those warnings that are about wrong results.
-_UNSAFE: Final = frozenset(
-    {"anyio", "arguments", "cached", "generated", "key", "object", "output", "recorded", "round"}
-    | {"submit", "timeout", "tool"}
-)
+_UNSAFE: Final = frozenset({"tool"})
 _UNTIL_TIMEOUT: Final = "there is a delay, until a timeout has expired,"
 _WHAT_HAPPENS: Final = {
     Kind.CRASH: "the worker crashes",

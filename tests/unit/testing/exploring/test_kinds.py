@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError
+from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError, service
 from coord.client import FailedPreconditionError
 from coord.testing import explore
 from coord.testing.exploring.faults import Kind
@@ -226,6 +226,7 @@ async def test_a_worker_freezes_in_a_handler_without_steps():
     assert "the worker freezes after a sleep" in caught.value.__notes__[0]
 
 
+@service
 class Bank:
     payments = 0
 

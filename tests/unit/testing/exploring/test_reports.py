@@ -14,6 +14,7 @@ from datetime import datetime
 import pytest
 
 from agentnode import Agent, Context
+from agentnode.handler.adapters import warn_once
 from coord.testing import explore
 from coord.testing.exploring import frontier
 from coord.testing.exploring.faults import Fault, Form, Kind, from_text, spot_of
@@ -179,9 +180,16 @@ async def unrepeatable(ctx: Context) -> None:
     await ctx.step(str, uuid.uuid4().hex)  # agentnode: ignore
 
 
+@agent.task()
+async def has_an_odd_tool(ctx: Context) -> None:
+    warn_once(ctx, "tool client", "a tool changes a client")
+
+
 @pytest.mark.slow
 async def test_warnings_about_unsafe_code_are_failures():
     assert "calls datetime.now() outside a step" in str(await failure(running(dated)))
+    error = await failure(running(has_an_odd_tool))
+    assert "unsafe code: task 'has_an_odd_tool': a tool changes a client" in str(error)
 
 
 @pytest.mark.slow
