@@ -76,6 +76,7 @@ CANCELLED_NOTE: Final = HINT_MARK + CANCELLED_HINT
 FETCH: Final = f"{HINT_MARK}fetch;"  # ends the keys under which workers record fetches from topics
 OBSERVED: Final = (HINT_MARK + OBSERVED_HINT, HINT_MARK + OBSERVED_FAILURE_HINT)  # two more endings
 INHERITED: Final = f" result{HINT_MARK}inherited;"  # follows "child ID" in the journal of a fork
+FORK_TOKEN: Final = b'"fork-'  # begins the token with which a fork replaces a child of its source
 
 CHILD_FOLLOW_UP: Final = re.compile(r"child \S+ (start|wait|outcome|hedge|cancel|timeout) \d+( |$)")
 """Matches the keys of the calls with which a handler submits, awaits or cancels a child."""

@@ -29,15 +29,18 @@ from agentnode.replay.strict.judge import Notes, Record, Standing
 from coord.common.journal_keys import (
     ASIDE_KEY,
     CHILD_FOLLOW_UP,
+    FORK_TOKEN,
     PARKED_KEY,
     RESOLVED_KEY,
     STRICT_HINT,
+    child_call_in,
 )
 
 SLEEP: Final = "sleep"
 ANSWER: Final = "x"
 LATE: Final = "z"
 _TAG: Final = f";{STRICT_HINT};"
+_FORK_TOKEN_BYTES: Final = len(FORK_TOKEN)
 _SUBJECT: Final = "the replay"
 _EFFECTS: Final = (
     JournalState.EFFECT_BEGUN,
@@ -146,6 +149,8 @@ class Past:
         self._add_open_calls()
         for records in self.records.values():
             self._link_cancellations(records)
+        if FORK_TOKEN in [one.outcome[:_FORK_TOKEN_BYTES] for one in entries]:
+            self._skip_replaced_children()
 
     def _read(self, entry: JournalEntry, source: str) -> None:
         key, history = entry.stored_key, self._history
@@ -283,6 +288,21 @@ class Past:
             record.position = max(position, self._moved.get(record.id, 0))
         self.records[marks_in(address.hints.marks).scope].append(record)
         return record
+
+    def _skip_replaced_children(self) -> None:
+        """A fork replaces a child that its source has lost by giving the call another token. The
+        copied calls that started and awaited the former child are then never made again."""
+        calls = [(one, *child_call_in(one.stored_key)) for one in self.entries]
+        tokens = {one.outcome for one, name, _ in calls if not name and one.key.startswith(CHILD)}
+        replaced: set[str] = set()
+        for entry, token, what in calls:
+            if what == "start" and json.dumps(token).encode() not in tokens:
+                replaced.add(token)
+                if not entry.hint:  # otherwise the entry has no child's ID
+                    replaced.add(json.loads(entry.outcome))
+        for record in self.records.get("", ()):
+            if child_call_in(record.slot.address.identity)[0] in replaced:
+                self.notes.skipped.add(record.id)
 
     @staticmethod
     def _link_cancellations(records: list[Stored]) -> None:

@@ -8,7 +8,7 @@ from dataclasses import field, replace
 from itertools import islice
 from typing import Final
 
-from coord.common.journal_keys import RESTART_KEY
+from coord.common.journal_keys import FORK_TOKEN, RESTART_KEY
 from coord.common.records import dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_range, validate_name
@@ -173,7 +173,7 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     copied = list(_copied(entries, command.after, calls, ctx.level))
     if calls is not None:
         for number in calls.restarted:  # with another token, the call starts another child
-            copied[number - 1].outcome = f'"fork-{fork.serial}-{number}"'.encode()
+            copied[number - 1].outcome = b'%b%d-%d"' % (FORK_TOKEN, fork.serial, number)
         if command.payload is not None and copied and copied[0].key == RESTART_KEY:
             copied[0].outcome = command.payload
         copied += calls.added
