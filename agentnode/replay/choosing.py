@@ -22,14 +22,18 @@ def shows_strict_rules(claim: ClaimedTask) -> bool | None:
     """Return whether the entries that came with a claim are a strict run's, or None if they do not
     show that."""
     left = claim.handover
-    return None if left is None else _is_strict(left.journal, left.wait_key)
+    if left is None:
+        return None
+    if left.journal_length > len(left.journal):  # a strict journal may end with plain calls too
+        return uses_strict_rules(left.journal, left.wait_key)
+    return _is_strict(left.journal, left.wait_key)
 
 
 async def follows_strict_rules(held: HeldTask, services: ContextServices) -> bool | None:
     """Return the same for the whole journal. Raises what `Journal.load` raises."""
     found, left = shows_strict_rules(held.claim), held.claim.handover
     if found is None and left is not None and left.journal_length > len(left.journal):
-        found = _is_strict(await Journal(held, services.journal).load(), "")
+        found = _is_strict(await Journal(held, services.journal).load(), left.wait_key)
     return found
 
 
