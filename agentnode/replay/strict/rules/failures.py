@@ -38,6 +38,11 @@ _FINAL: Final = (
     " `with ctx.retrying(Retry(...)):`. To run it again now, undo any compensation, and use"
     " {retry}."
 )
+_FINAL_CHILD: Final = (
+    "The failure of child {child} is final, because the handler made another durable call or"
+    " released a lock after it, so a retry would only replay it. To run the child again, undo any"
+    " compensation, and submit a new task."
+)
 
 
 class StrictFailures(Failures):
@@ -186,6 +191,8 @@ class StrictFailures(Failures):
 
     def _final(self, error: str, slot: Slot) -> str:
         assert slot.failure is not None
+        if child := child_in(slot.failure.entry.stored_key):
+            return f"{bounded(error, 7_000)}\n{_FINAL_CHILD.format(child=child)}"
         name, _ = name_and_data(slot.address)
         call, task_id = f"{slot.address.kind} {name!r}", self._run.held.claim.task_id
         text = _FINAL.format(

@@ -12,7 +12,7 @@ from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.files.commits import is_commit
 from coord.client.journal import Journal
-from coord.client.journal_types import RunChange
+from coord.client.journal_types import JournalEntry, RunChange
 from coord.client.mailboxes.calls import write
 from coord.client.tasks.recovery import rewinding
 from coord.client.tasks.resolving import RESOLVE, change_in
@@ -102,8 +102,7 @@ class StepRetry:
                 "INVALID_ARGUMENT",
             )
         if rewinding.is_before_checkpoint(entry, task.checkpoint):
-            why = f"entry {number} precedes the checkpoint from which its handler would resume"
-            raise _refusal(task_id, "checkpoint", f"{why}. Choose a later step, or start a new run")
+            raise _refusal(task_id, "checkpoint", _about_checkpoint(number, entries, task))
         note = json.dumps(rewinding.note_for(entry, entries))
         change = change_in(task_id, task.mod_revision, note, entries)
         if rewinding.splits_graph(change.discards, entries):
@@ -201,6 +200,16 @@ def _instead(task: Task, number: int) -> str:
     if task.parked:
         return f"Use {cited('coord task resolve', task.task_id, ('--rerun', True))}"
     return "Cancel it first, or wait until it is dead"
+
+
+def _about_checkpoint(number: int, entries: list[JournalEntry], task: Task) -> str:
+    """A strict journal does not show which of its steps have used the checkpoint."""
+    if all(rewinding.is_before_checkpoint(one, task.checkpoint) for one in entries):
+        return "a step could resume from its checkpoint instead of running again. Start a new run"
+    return (
+        f"entry {number} precedes the checkpoint from which its handler would resume. Choose a"
+        " later step, or start a new run"
+    )
 
 
 def _refusal(task_id: str, why: str, text: str) -> FailedPreconditionError:
