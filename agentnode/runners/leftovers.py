@@ -13,12 +13,10 @@ def warn_of_leftovers(
     registry: Registry, handler: Handler, held: HeldTask, warnings: TaskWarnings
 ) -> None:
     """Check a task that is about to run. A schedule does not record who has created it, so only
-    one with the default name of `@agent.schedule` counts as formerly declared."""
+    one that is named after its task or workflow counts as formerly declared."""
     claim = held.claim
     name = claim.labels.get(SCHEDULE_LABEL)
-    is_renamed = name in handler.aliases and handler.name in registry.schedules
-    is_declared = name in registry.schedules or is_renamed
-    if name and not is_declared and name in (claim.type, *registry._workflows):
+    if name and name not in registry.schedules and name in (claim.type, *registry._workflows):
         warnings.warn(
             held,
             "schedule",
