@@ -74,7 +74,7 @@ def test_nothing_that_the_file_names_is_imported_or_called(tmp_path, monkeypatch
     spec = importlib.util.find_spec("lazy")
     monkeypatch.setitem(sys.modules, "lazy", importlib.util.module_from_spec(spec))
     importlib.util.LazyLoader(spec.loader).exec_module(sys.modules["lazy"])
-    with pytest.raises(AssertionError, match="cannot be rebuilt"):
+    with pytest.raises(AssertionError, match="the code raises StepFailedError"):
         replay(agent, edited(tmp_path, "tests.support.exported_app:OutOfStockError", name))
     assert not Path("tea").exists()
 

@@ -13,6 +13,7 @@ from coord.core.digest import digest
 from coord.core.machine import Machine
 from coord.core.snapshot import StateView
 from coord.testing import LocalCluster
+from tests.support.observers import fail_until
 
 
 def check_state(cluster: LocalCluster) -> None:
@@ -53,10 +54,9 @@ def release(version: str) -> SimpleNamespace:
 
     @agent.task(retry=Retry(2))
     async def parent(ctx: Context) -> list[str]:
-        seen = await ctx.step(lambda: [version], key="first")
+        seen = await ctx.step(lambda: [agent.registry.version], key="first")
         await ctx.wait("go")
-        if ctx.attempt == 1:
-            raise ConnectionError("once")
+        await ctx.step(fail_until, 2)
         return await ctx.call(inner, await ctx.call(stamp, [*seen, version]))
 
     return SimpleNamespace(agent=agent, stamp=stamp, flow=flow, parent=parent)

@@ -1,4 +1,4 @@
-"""A webhook's task forwards a payment as a signal without `signal_id`, so it can count twice."""
+"""A webhook's task forwards a payment in a step without `signal_id`, so it can count twice."""
 
 from agentnode import Agent, Context
 from tests.planted.services import Service, post_once
@@ -19,8 +19,8 @@ corrected.task(name="order")(ship_when_paid)
 
 
 @mistaken.task()
-async def on_payment(order_id: str, event_id: str, amount: int) -> None:
-    await order.handle(order_id).signal("paid", amount)
+async def on_payment(ctx: Context, order_id: str, event_id: str, amount: int) -> None:
+    await ctx.step(lambda: order.handle(order_id).signal("paid", amount), key="forward")
 
 
 @corrected.task(name="on_payment")

@@ -1,6 +1,6 @@
-"""A handler undoes a booking after any error, and its retry replays that booking as done."""
+"""A handler undoes a booking after any error, which makes a transient failure final."""
 
-from agentnode import Agent, Context, PermanentError
+from agentnode import Agent, Context, PermanentError, hours
 from tests.planted.services import Service, post_once
 
 mistaken, corrected = Agent(), Agent()
@@ -30,5 +30,5 @@ async def book_trip_corrected(ctx: Context) -> None:
 async def scenario(cluster, agent):
     agency.clear()
     cluster.work(agent)
-    await (await book_trip.submit()).result()
+    await cluster.client.tasks.wait([(await book_trip.submit()).task_id], timeout_ms=hours(1))
     assert agency.ledger == ["book flight", "book hotel"]

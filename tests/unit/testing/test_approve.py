@@ -340,7 +340,7 @@ async def test_another_branch_cannot_change_what_is_approved(cluster):
         (lambda ctx: ctx.approve("n", object()), "cannot be stored"),
         (lambda ctx: ctx.approve("n", 1, roles=""), "roles must not be empty"),
         (lambda ctx: ctx.approve("n", 1, roles=["r"] * 17), "at most 16"),
-        (lambda ctx: ctx.step(lambda: ctx.approve("n", 1)), "outside the step"),
+        (lambda ctx: ctx.step(lambda: ctx.approve("n", 1), key="ask"), "outside the step"),
         (lambda ctx: ctx.approve("n", 1) and asyncio.sleep(0), "ctx.approve was never awaited"),
     ],
 )

@@ -45,13 +45,14 @@ async def deploy(cluster, old: Any, new: Any, *, decided: bool) -> Any:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("decided", [False, True])
-async def test_keep_returns_the_content_that_was_shown(cluster, decided):
+async def test_keep_does_not_apply_a_decision_to_other_content(cluster, decided):
     handle, request = await deploy(cluster, Refund(40), Refund(900), decided=decided)
     tasks = cluster.client.tasks
-    assert "PARKED" in (await tasks.explain(handle.task_id)).reasons
     await tasks.resolve(handle.task_id, keep=True)
     await cluster.advance(1)
+    assert "PARKED" in (await tasks.explain(handle.task_id)).reasons
     assert await tasks.approvals() == ([] if decided else [request])
+    cluster.work(release(Refund(40))[0])  # a rollback
     await handle.decide("pay", request_id=request.request_id)
     assert await handle.result() == 40
 
@@ -81,6 +82,8 @@ async def test_a_changed_default_does_not_change_what_was_approved(cluster):
         return Usual()
 
     handle, _ = await deploy(cluster, by_default(40), by_default(900), decided=True)
+    assert "content['7'][0].amount" in (await handle.info()).parked
+    cluster.work(release(by_default(40))[0])  # a rollback
     assert await handle.result() == 40
 
 

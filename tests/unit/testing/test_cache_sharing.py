@@ -28,10 +28,13 @@ async def label_in_an_earlier_attempt(ctx: Context) -> Any:
 
 
 async def label_in_a_checkpoint(ctx: Context) -> Any:
-    if not ctx.checkpoint:
-        ctx.save_checkpoint(ctx.labels["user"])
-        raise ConnectionError("once")
-    return ctx.checkpoint_json()
+    def resume() -> Any:
+        if not ctx.checkpoint:
+            ctx.save_checkpoint(ctx.labels["user"])
+            raise ConnectionError("once")
+        return ctx.checkpoint_json()
+
+    return await ctx.step(resume)
 
 
 async def no_answer(waiting: Any) -> None:

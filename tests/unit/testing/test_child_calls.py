@@ -351,7 +351,8 @@ async def misuse(ctx: Context, how: str) -> None:
         await ctx.call(echo, "a")
 
     async def mixed() -> None:
-        await gather(await ctx.start(echo, "a"), await echo.submit("b"))
+        submitted = await echo.options(idempotency_key="b").submit("b")
+        await gather(await ctx.start(echo, "a"), submitted)
 
     await {
         "effect": lambda: ctx.call(pay.options(hedge_after_ms=1, max_attempts=9), "ann"),

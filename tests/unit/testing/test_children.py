@@ -80,10 +80,14 @@ async def test_children_are_kept_until_their_parent_completes(roles):
 
 
 @agent.task()
-async def tree(depth: int) -> int:
+async def tree(ctx: Context, depth: int) -> int:
     if not depth:
         return 1
-    left, right = await tree.map([depth - 1] * 2), await tree.map([0] * 2)
+    children = [
+        await tree.options(idempotency_key=f"{ctx.task_id}/{at}").submit(one)
+        for at, one in enumerate([depth - 1, depth - 1, 0, 0])
+    ]
+    left, right = children[:2], children[2:]
     return sum(await gather(*left)) + sum([await one.result() async for one in as_completed(right)])
 
 
@@ -102,7 +106,7 @@ async def test_nested_parents_share_one_slot_and_give_it_back():
 
 @agent.task()
 async def impatient() -> None:
-    child = await nap.submit(100)
+    child = await nap.options(idempotency_key="nap").submit(100)
     with pytest.raises(DeadlineError):
         await child.result(timeout_ms=1_000)
     await asyncio.sleep(200)

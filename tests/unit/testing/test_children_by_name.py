@@ -116,8 +116,8 @@ def with_another_query() -> Agent:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("deploy", "parks"), [(with_a_step, False), (with_another_query, True)])
-async def test_a_deploy_does_not_repeat_the_child(cluster: LocalCluster, deploy, parks) -> None:
+@pytest.mark.parametrize("deploy", [with_a_step, with_another_query])
+async def test_a_deploy_does_not_repeat_the_child(cluster: LocalCluster, deploy) -> None:
     calls, tasks = [], cluster.client.tasks
     cluster.work(tools(calls))
     workers = cluster.work(first_deploy())
@@ -127,12 +127,9 @@ async def test_a_deploy_does_not_repeat_the_child(cluster: LocalCluster, deploy,
     cluster.work(deploy())
     await tasks.signal(task_id, "go")
     await cluster.advance(1)
-    task = await tasks.get(task_id)
-    assert (bool(task.parked), task.result, calls) == (
-        parks,
-        b"" if parks else b'["tools:a"]',
-        ["a"],
-    )
+    assert (await tasks.get(task_id)).parked
+    await tasks.resolve(task_id, keep=True)
+    assert (await tasks.result(task_id), calls) == (b'["tools:a"]', ["a"])
 
 
 @pytest.mark.slow

@@ -128,7 +128,8 @@ async def test_a_handler_gets_the_result_of_a_task_that_is_not_its_child():
         @agent.task()
         async def save(edit: int) -> int:
             await asyncio.sleep(edit)
-            return await (await index.submit("a", edit)).result()
+            handle = await index.options(idempotency_key=f"edit {edit}").submit("a", edit)
+            return await handle.result()
 
         cluster.work(agent, slots=3)
         assert await gather(*await save.map([1, 2])) == [2, 2]

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from agentnode import Agent, Context, NotConnectedError, Retry, TaskContext
+from agentnode import Agent, Context, NotConnectedError, Retry, TaskContext, current_context
 from coord.client import Client, PermissionDeniedError, sync
 from coord.testing import LocalCluster
 
@@ -34,7 +34,10 @@ async def use_async_clients(key):
         await client.kv.put(f"{key}/client", "1")
     async with agent.connect(credentials="missing.toml") as client:
         await client.kv.put(f"{key}/connect", "1")
-    assert await (await echo.submit(key)).result() == key
+    assert (
+        await (await echo.options(idempotency_key=current_context().task_id).submit(key)).result()
+        == key
+    )
 
 
 @agent.task(retry=Retry(1))

@@ -197,8 +197,9 @@ async def test_a_loop_outlives_the_recording_of_its_fetches(
     async def drain(ctx: Context) -> int:
         starts.append(ctx.task_id)
         while found := await ctx.client.topics.fetch("orders", "s"):
-            await ctx.step(abs, 1, key=f"step {found[0].offset * has_outcomes}")
-            seen.add(found[0].offset)
+            seen.add(offset := found[0].offset)
+            is_first_unrecorded = offset == 3
+            await ctx.step(fail_until, 2 if is_first_unrecorded and not has_outcomes else 1)
             await ctx.client.topics.ack(found)
         assert len(starts) > 1
         return len(seen)

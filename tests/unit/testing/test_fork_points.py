@@ -96,8 +96,7 @@ async def assorted(ctx: Context, turn: int = 0) -> Any:
     if not turn:
         ctx.restart(1)
     board = ctx.board.named("notes")
-    async with ctx.client.locks.lock("door"):
-        await board.set("word", await ctx.once(str.upper, "a", key="shout"))
+    await board.set("word", await ctx.once(str.upper, "a", key="shout"))
     await ctx.sleep(1)
     ctx.emit("halfway")
     return [turn, await board.get("word"), await ctx.wait("go")]
@@ -175,10 +174,14 @@ async def test_checkpoints_charges_messages_and_approvals(cluster: LocalCluster)
             ctx.charge("tokens", 1)
             return number
 
-        done = ctx.checkpoint_json([])
-        while len(done) < 2:
-            done.append(await ctx.step(spend, len(done)))
-            ctx.save_checkpoint(done)
+        async def spend_twice() -> list[int]:
+            done = ctx.checkpoint_json([])
+            while len(done) < 2:
+                done.append(await ctx.step(spend, len(done)))
+                ctx.save_checkpoint(done)
+            return done
+
+        done = await ctx.step(spend_twice)
         return await ctx.approve("ok", [*done, await ctx.receive("inbox")])
 
     async def finish(handles: list[Any]) -> None:

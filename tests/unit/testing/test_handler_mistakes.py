@@ -5,7 +5,7 @@ import functools
 
 import pytest
 
-from agentnode import Agent, Context, TaskContext, TaskFailedError
+from agentnode import Agent, Context, TaskContext, TaskFailedError, service
 from coord.cli.exits import explain
 from coord.client import NotFoundError
 from coord.testing import LocalCluster
@@ -52,6 +52,7 @@ async def test_an_approval_may_be_awaited_after_an_effect(cluster, start):
     assert (await handle.result(), sent) == ("text", ["please review"])
 
 
+@service
 class Mail(list):
     def send(self, text):
         self.append(text)

@@ -88,7 +88,7 @@ async def test_successors_that_set_their_label_share_one_slot(cluster):
     async def page(number: int) -> None:
         events.append(number)
         if number < 2:
-            await page.submit(number + 1)
+            await page.options(idempotency_key=f"after {number}").submit(number + 1)
         await asyncio.sleep(1)
         events.append(number)
 
@@ -110,9 +110,9 @@ async def test_the_pause_of_a_key_covers_its_depths(cluster, child, resumed):
             ran.append(ctx.labels["tenant"])
 
     @agent.task(limits={"slot": 1})
-    async def root() -> None:
+    async def root(ctx: Context) -> None:
         await asyncio.sleep(0 if child == "queued" else 2)
-        await leaf.submit()
+        await leaf.options(idempotency_key=ctx.task_id).submit()
 
     await client.queues.configure("leaves")
     await client.queues.pause("leaves")

@@ -10,6 +10,7 @@ from structlog.testing import capture_logs
 
 from agentnode import Agent, Budget, Context, Rate, Result, Results, TaskFailedError, wait_for
 from agentnode.base.task_warnings import warn_once_per_process
+from coord.client import WorkflowFailedError
 from coord.client.serializer import doubts
 from coord.workflow.problems import DefinitionWarning
 
@@ -17,7 +18,8 @@ both_ways = pytest.mark.parametrize("is_wrong", [True, False])
 
 
 def fails_if(is_wrong: bool, text: str):
-    return pytest.raises(TaskFailedError, match=text) if is_wrong else nullcontext()
+    failures = TaskFailedError, WorkflowFailedError
+    return pytest.raises(failures, match=text) if is_wrong else nullcontext()
 
 
 @pytest.fixture(autouse=True)
@@ -96,7 +98,7 @@ async def test_a_renamed_subscription(cluster, warned, is_wrong):
 
 
 @both_ways
-async def test_a_missing_field_in_the_input_of_a_child_workflow(cluster, warned, is_wrong):
+async def test_a_missing_field_in_the_input_of_a_child_workflow(cluster, is_wrong):
     agent = Agent()
 
     @agent.task()
@@ -115,8 +117,8 @@ async def test_a_missing_field_in_the_input_of_a_child_workflow(cluster, warned,
         return payment.node(quote.node()["discuont" if is_wrong else "discount"])
 
     cluster.work(agent)
-    await (await order.start()).result()
-    assert warned("which does not exist") == is_wrong
+    with fails_if(is_wrong, "which does not exist"):
+        await (await order.start()).result()
 
 
 @both_ways
@@ -146,7 +148,8 @@ async def test_a_schedule_that_was_removed_from_the_code(cluster, warned, is_wor
             return sweep.node()
 
         if is_declared:
-            agent.schedule(every_ms=2_000, name="s")(nightly if is_workflow else sweep)
+            target = nightly if is_workflow else sweep
+            agent.schedule(every_ms=2_000, name=target.name)(target)
         workers = cluster.work(agent)
         await cluster.advance(5)
         await workers.stop()
@@ -189,7 +192,7 @@ async def test_a_rename_that_splits_a_limit(cluster, warned, limit):
 
 
 @both_ways
-async def test_a_child_workflow_without_a_result(cluster, warned, is_wrong):
+async def test_a_child_workflow_without_a_result(cluster, is_wrong):
     agent = Agent()
 
     @agent.task()
@@ -206,17 +209,18 @@ async def test_a_child_workflow_without_a_result(cluster, warned, is_wrong):
         return check.node(child.node())
 
     cluster.work(agent)
-    await (await parent.start()).result()
-    assert warned("'child' has no result") == is_wrong
+    with fails_if(is_wrong, "'child' has no result"):
+        await (await parent.start()).result()
 
 
-@both_ways
-async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, caplog, warned, is_wrong):
+@pytest.mark.parametrize("mistake", ["", "no map flattens them", "a failed item is null too"])
+async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, mistake):
     agent = Agent()
 
     @agent.task()
     async def read(page: int) -> Result[int | None]:
-        return Result(None, items=[page]) if is_wrong else Result(page)
+        items = [page] if "flattens" in mistake else None
+        return Result(None if "null" in mistake else page, items=items)
 
     @agent.task()
     async def count(pages: Results[int | None]) -> None: ...
@@ -230,9 +234,8 @@ async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, caplog, warne
         return child.node(read.map([1, 2]))
 
     cluster.work(agent)
-    await (await parent.start()).result()
-    assert warned("no map flattens them") == is_wrong
-    assert caplog.text.count("a failed item is null too") == is_wrong
+    with fails_if(bool(mistake), mistake):
+        await (await parent.start()).result()
 
 
 @pytest.mark.slow
@@ -257,8 +260,12 @@ async def test_a_secret_without_an_annotation(cluster, caplog, where, is_wrong):
     tasks = {"argument": argument, "arguments": arguments, "step": step}
     task = tasks.get(where) or agent.task()(fetch)
     cluster.work(agent)
-    await (await task.submit(*[secret] * ("argument" in where))).result()
-    assert ("has no annotation" in caplog.text) == is_wrong
+    if "argument" in where:  # the submitter is no run, so it only gets a warning
+        await (await task.submit(secret)).result()
+        assert ("has no annotation" in caplog.text) == is_wrong
+    else:
+        with fails_if(is_wrong, "has no annotation"):
+            await (await task.submit()).result()
 
 
 async def test_the_retention_of_a_node(cluster):

@@ -346,7 +346,7 @@ async def test_a_redrive_repeats_an_effect_only_on_request(shop: Shop) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("in_thread", [False, True])
 async def test_a_step_with_a_key_is_a_side_effect(cluster: LocalCluster, in_thread: bool) -> None:
-    agent, shop, keys = Agent(), Shop(cluster), list[str]()
+    agent, shop, keys = Agent(), Shop(cluster), Ledger[str]()
 
     @agent.mailbox("cart", retry=Retry(2, backoff_initial_ms=10))
     async def cart(ctx: Context) -> None:

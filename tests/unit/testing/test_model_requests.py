@@ -131,7 +131,7 @@ async def test_a_stopped_request_is_unknown_unless_its_response_arrives(cluster,
     await handle.cancel()
     assert await totals(cluster) == wanted
     [call] = await cluster.client.history.model_calls(handle.task_id)
-    assert (call.model, call.step, call.input_tokens) == ("m", "0", wanted[1])
+    assert (call.model, call.step.partition(":")[0], call.input_tokens) == ("m", "0", wanted[1])
 
 
 async def test_a_worker_that_dies_a_moment_after_the_start_leaves_an_unknown_request(cluster):

@@ -1,11 +1,13 @@
 """Every preview of a rerun, or of a retry from a step, says which paid steps it repeats."""
 
 import asyncio
+import copy
 import json
 
 import pytest
 
 from agentnode import Agent, Context, Retry, current_context
+from agentnode.replay.journal.marks import PAID, Marks
 from coord.client import UnavailableError
 from coord.client.history.history import History
 from coord.client.tasks.paid_steps import find_paid_steps, paid_notice
@@ -92,11 +94,15 @@ async def test_calls_without_a_price_are_not_shown_as_free(cluster):
     assert "after costing $20.00 + 1 unpriced" in await notice(cluster, task_id, numbers[2])
 
 
-async def test_the_journal_names_the_paid_steps_without_a_history(cluster):
+async def test_a_stored_mark_names_a_paid_step_without_a_history(cluster):
+    """Only the journals of the former default rules have that mark."""
     await cluster.client.history.configure(enabled=False)
     task_id, numbers = await dead_run(cluster)
+    change = await cluster.client.tasks.preview_retry(task_id, numbers[-2])
+    marks = {numbers[-1]: str(Marks(flags=PAID))}
+    discards = [copy.replace(one, marks=marks.get(one.number, "")) for one in change.discards]
     expected = f"1 paid step runs again: ask (entry {numbers[-1]})"
-    assert await notice(cluster, task_id, numbers[-2]) == expected
+    assert await paid_notice(cluster.client, copy.replace(change, discards=discards)) == expected
 
 
 @pytest.mark.slow

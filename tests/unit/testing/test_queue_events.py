@@ -107,7 +107,7 @@ async def test_replays_and_failed_attempts_do_not_ask_again(cluster):
             for _ in range(3):
                 await ctx.sleep(60_000)
             if len(failures) < 2:
-                failures.append(ctx.attempt)
+                failures.append(len(failures) + 1)
                 raise OSError("down")
 
         async with asyncio.TaskGroup() as group:
@@ -284,7 +284,7 @@ async def test_a_parked_run_is_published_once_however_many_workers_try_it(cluste
     await cluster.advance(minutes=10)
     assert (await story(cluster))[2:] == ["run.parked"]
     check_state(cluster)
-    await cluster.client.tasks.resolve(handle.task_id, keep=True)
+    cluster.work(app)  # a rollback
     await handle.result()
     assert len(await story(cluster)) == 3
 

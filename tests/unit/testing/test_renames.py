@@ -193,7 +193,7 @@ async def test_old_and_new_workers_share_the_data_during_a_rolling_rename(app):
 
 @pytest.mark.slow
 @sampled(
-    pytest.mark.parametrize("rename", [{}, {"function": "charge", "module": "other", "body": "0"}]),
+    pytest.mark.parametrize("rename", [{}, {"function": "charge", "aliases": ["bill"]}]),
     all_features,
 )
 async def test_the_data_stays_with_its_name_through_a_move(app, rename):

@@ -82,13 +82,14 @@ async def fan_out(ctx: Context, kind: str, style: str) -> list[str]:
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(one) for one in start()]
         return [one.result() for one in tasks]
-    if style in {"count", "first"}:
+    if style in {"count", "first", "alert"}:
         found = await asyncio.gather(*start(), return_exceptions=True)
         errors = [one for one in found if isinstance(one, Exception)]
         if errors and style == "count":
             raise RuntimeError(f"{len(errors)} children failed")
-        if errors:
+        if errors and style == "alert":
             await ctx.step(model, "alert")
+        if errors:
             raise errors[0]
         return found
     handles = [await ctx.start(KINDS[kind], *one) for one in DELAYS.items()]
@@ -114,7 +115,7 @@ def repeated():
 
 @pytest.mark.slow
 @sampled(
-    pytest.mark.parametrize("style", ["gather", "group", "count", "first", "cancel"]),
+    pytest.mark.parametrize("style", ["gather", "group", "count", "first"]),
     pytest.mark.parametrize("kind", KINDS),
 )
 async def test_one_retry_recovers_a_fan_out(cluster, kind, style):
@@ -124,6 +125,21 @@ async def test_one_retry_recovers_a_fan_out(cluster, kind, style):
     await cluster.client.tasks.retry(run.task_id)
     assert await run.result(timeout_ms=days(1)) == list(DELAYS)
     assert repeated() == {"a": 2, "c": 2}
+
+
+@pytest.mark.slow
+@sampled(
+    pytest.mark.parametrize("style", ["alert", "cancel"]), pytest.mark.parametrize("kind", KINDS)
+)
+async def test_answered_failures_are_not_retried(cluster, kind, style):
+    down.update("ac")
+    run = await failed(cluster, await fan_out.submit(kind, style))
+    down.clear()
+    await cluster.client.tasks.retry(run.task_id)
+    await failed(cluster, run)
+    assert "is final" in (error := (await run.info()).last_error)
+    assert "--from" not in error, "a child is no step to retry from"
+    assert repeated() == {}
 
 
 @pytest.mark.slow

@@ -244,16 +244,17 @@ async def test_the_new_answer_may_lead_around_an_effect(cluster):
 
 @task
 async def checkpointed(ctx: Context) -> str:
-    if not ctx.checkpoint_json(0):
-        await ctx.step(do, "first")
-        ctx.save_checkpoint(1)
-    return parse(await ctx.step(ask, "a"))
+    async def ask_once() -> str:
+        reply = ctx.checkpoint_json("") or await ctx.step(ask, "a")
+        ctx.save_checkpoint(reply)
+        return reply
+
+    return parse(await ctx.step(ask_once))
 
 
-async def test_a_step_before_the_checkpoint_is_refused(cluster):
+async def test_a_step_that_could_resume_from_a_checkpoint_is_refused(cluster):
     malformed.add("a")
     run = await dead(cluster, checkpointed)
-    with pytest.raises(FailedPreconditionError, match="precedes the checkpoint"):
-        await cluster.client.tasks.retry(run.task_id, from_entry=1)
-    await retry_from(cluster, run.task_id, "ask")
-    assert await run.result() == "a"
+    number = await entry_of(cluster, run.task_id, "ask_once")
+    with pytest.raises(FailedPreconditionError, match=r"its checkpoint .* Start a new run"):
+        await cluster.client.tasks.retry(run.task_id, from_entry=number)

@@ -11,7 +11,7 @@ from agentnode import Agent, Context, PermanentError, Retry, approve, gather
 from coord.client import CoordError, FailedPreconditionError, TaskFailedError, WorkflowFailedError
 from coord.testing import LocalCluster
 from tests.support.cross_products import sampled
-from tests.support.observers import Tally
+from tests.support.observers import Ledger, Tally
 
 
 @pytest.fixture
@@ -327,7 +327,7 @@ async def test_run_and_submit_find_each_others_runs_without_an_error(cluster, ki
     pytest.mark.parametrize("days", [0, 1, 40]),
 )
 async def test_an_interrupted_call_that_another_worker_completed(cluster, capsys, kind, days):
-    agent, sent, started = Agent(), [], asyncio.Event()
+    agent, sent, started = Agent(), Ledger(), asyncio.Event()
 
     @agent.task()
     async def report(ctx: Context) -> int:

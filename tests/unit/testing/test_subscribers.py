@@ -34,7 +34,7 @@ def recorder(**options: Any) -> tuple[Agent, list[int]]:
     """Return an agent that notes each order, and fails on negative ones."""
     agent, seen = Agent(), list[int]()
 
-    @agent.subscribe("orders", subscription="bill", **options)
+    @agent.subscribe("orders", **{"subscription": "bill", **options})
     async def bill(order: Order) -> None:
         await asyncio.sleep(1)
         assert order.number >= 0
@@ -205,28 +205,22 @@ def test_invalid_options_are_explained(options: dict[str, Any], advice: str) -> 
 def test_a_subscriber_takes_one_value() -> None:
     for function in (lambda: None, lambda one, other: None):
         with pytest.raises(TypeError, match="must take the message's value"):
-            Agent().subscribe("orders")(function)
+            Agent().subscribe("orders", subscription="s")(function)
 
 
-@pytest.mark.parametrize(("name", "expected"), [("bill@shop", [2]), ("audit", [1, 2])])
-async def test_a_namesake_in_another_queue_must_name_its_subscription(
+@pytest.mark.parametrize(("name", "expected"), [("bill", [2]), ("audit", [1, 2])])
+async def test_only_the_name_decides_where_a_subscriber_starts(
     cluster: LocalCluster, name: str, expected: list[int]
 ) -> None:
-    (first, billed), (second, seen) = recorder(queue="shop"), recorder(queue="other")
+    first, billed = recorder(queue="shop")
     async with cluster.work(first):
-        await cluster.advance(1)
-        with capture_logs() as logs:
-            cluster.work(second)
-            await publish(cluster, 1, key="a")
-            await cluster.advance(30)
+        await publish(cluster, 1, key="a")
+        await cluster.advance(30)
     await publish(cluster, 2, key="a")
+    second, seen = recorder(queue="other", subscription=name)
+    cluster.work(second)
     await cluster.advance(30)
-    assert (billed, seen) == ([1], [])
-    assert str(logs).count("pass subscription='bill@shop'") == 1
-    named, seen = recorder(queue="third", subscription=name)
-    cluster.work(named)
-    await cluster.advance(30)
-    assert seen == expected
+    assert (billed, seen) == ([1], expected)
 
 
 async def test_expired_deliveries_keep_their_order(cluster: LocalCluster) -> None:

@@ -34,6 +34,7 @@ from coord.pb import task_pb2 as pb
 from coord.pb.common_pb2 import TraceContext
 from coord.pb.workflow_pb2 import StartWorkflowRequest
 from coord.testing import LocalCluster
+from tests.support.observers import Ledger
 from tests.support.pages import Page, Shell
 from tests.support.spans import Recorder, without_provider
 
@@ -89,7 +90,7 @@ async def test_the_guide(cluster: LocalCluster, recorder: Recorder) -> None:
 async def test_retries_crashes_and_waits_repeat_no_step(
     cluster: LocalCluster, recorder: Recorder
 ) -> None:
-    agent, runs = Agent(queue="q"), []
+    agent, runs = Agent(queue="q"), Ledger()
 
     def flaky() -> int:
         if len(runs) == 1:

@@ -162,10 +162,10 @@ async def test_a_refused_action_leaves_no_receipt(cluster):
 
 async def test_names_keep_endpoints_apart_and_a_deleted_topic_returns(cluster):
     shop = Shop()
-    apps = [endpoint(one, name=None) for one in (shop.note, shop.build)]
+    apps = [endpoint(one, name=one.name) for one in (shop.note, shop.build)]
     for app in apps:
         assert (await deliver(app, {"repo": "a", "number": 1})).json()["task_id"]
-    assert await cluster.client.topics.delete("webhook/github/default/note")
+    assert await cluster.client.topics.delete("webhook/note")
     for status in "accepted", "duplicate":
         assert (await deliver(apps[0], 1, "x" * 999)).json()["status"] == status
         await cluster.advance(hours=1)

@@ -40,10 +40,10 @@ async def pair(left: Any, right: Any) -> Any:
 
 
 @agent.task()
-async def picky(value: int) -> Result[int]:
+async def picky(value: int, splits: bool = True) -> Result[int]:
     if value < 0:
         raise PermanentError("negative")
-    return Result(value, items=[value * 10, value * 10 + 1] if value else None)
+    return Result(value, items=[value * 10, value * 10 + 1] if value and splits else None)
 
 
 @agent.task()
@@ -134,7 +134,7 @@ MAPS: dict[str, tuple[Callable[..., Any], Any]] = {
         [[[1, 2], [4, 5]], [[3], [6]]],
     ),
     "a failed item": (
-        lambda: seen.node(pair.map([7, 8], picky.map([-1, 2], tolerate=0.5).items)),
+        lambda: seen.node(pair.map([7, 8], picky.map([-1, 2], False, tolerate=0.5).items)),
         [[[8, 2]], [0]],
     ),
     "flattened": (
@@ -145,7 +145,7 @@ MAPS: dict[str, tuple[Callable[..., Any], Any]] = {
         lambda: echo.map(echo.map([[1], [], None, [2, 3]]).items.flatten()),
         [1, 2, 3],
     ),
-    "not flattened": (lambda: echo.map(picky.map([1, 2]).items), [1, 2]),
+    "not flattened": (lambda: echo.map(echo.map([[1], [2, 3]]).items), [[1], [2, 3]]),
     "added node": (lambda: echo.map(delegate.node([1, 2]).items), [1, 2]),
     "added map": (lambda: echo.map(fan_out.node([1, 2]).items), [[1, 1], [2, 2]]),
     "last round": (over_a_loop, []),
@@ -205,13 +205,17 @@ async def test_a_map_says_why_it_cannot(
         await outcome(cluster, function)
 
 
-@pytest.mark.parametrize("source", [echo, returns])
-async def test_a_result_that_is_no_list_has_no_items(cluster: LocalCluster, source: Any) -> None:
+async def test_a_workflow_whose_result_is_no_list_has_no_items(cluster: LocalCluster) -> None:
     cluster.work(agent)
-    flow = Agent().workflow(name="flow")(lambda: echo.map(source.node("nothing to do").items))
+    flow = Agent().workflow(name="flow")(lambda: echo.map(returns.node("nothing to do").items))
     handle = await flow.start()
     assert list(await handle.result()) == []
     assert "its result is not a list" in str(await handle.explain())
+
+
+async def test_a_task_fails_if_a_map_needs_a_list_from_it(cluster: LocalCluster) -> None:
+    with pytest.raises(WorkflowFailedError, match="'echo' returned a str: return a list"):
+        await outcome(cluster, lambda: echo.map(echo.node("nothing to do").items))
 
 
 MISTAKES: dict[str, tuple[Callable[..., Any], str]] = {

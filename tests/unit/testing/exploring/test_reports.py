@@ -181,13 +181,23 @@ async def unrepeatable(ctx: Context) -> None:
 
 
 @agent.task()
+async def steady(ctx: Context) -> None:
+    await ctx.step(str, "always")
+
+
+@agent.task()
 async def has_an_odd_tool(ctx: Context) -> None:
     warn_once(ctx, "tool client", "a tool changes a client")
 
 
 @pytest.mark.slow
 async def test_warnings_about_unsafe_code_are_failures():
-    assert "calls datetime.now() outside a step" in str(await failure(running(dated)))
+    async def never_waits(cluster):
+        cluster.work(agent)
+        await dated.submit()
+        await cluster.advance(1)
+
+    assert "calls datetime.now() outside a step" in str(await failure(never_waits))
     error = await failure(running(has_an_odd_tool))
     assert "unsafe code: task 'has_an_odd_tool': a tool changes a client" in str(error)
 
@@ -195,7 +205,7 @@ async def test_warnings_about_unsafe_code_are_failures():
 @pytest.mark.slow
 async def test_a_replay_that_differs_is_a_failure():
     error = await failure(running(unrepeatable), without=[*CRASHES_ONLY, "warnings"])
-    assert "after a restart, task t2 (unrepeatable) observed" in str(error)
+    assert "task t2 'unrepeatable' is parked: the replay differs" in str(error)
 
 
 @pytest.mark.slow
@@ -222,7 +232,7 @@ async def test_a_failure_that_does_not_repeat_says_so():
     failed = []
 
     async def scenario(cluster):
-        await running(unrepeatable)(cluster)
+        await running(steady)(cluster)
         if cluster.crashes and not failed:
             failed.append(True)
             raise KeyError("once")

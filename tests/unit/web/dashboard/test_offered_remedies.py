@@ -15,6 +15,7 @@ from coord.client import (
     TaskFailedError,
 )
 from tests.support.dashboard import dashboard
+from tests.support.observers import Ledger
 from tests.support.pages import Shell
 
 pytestmark = pytest.mark.slow
@@ -115,7 +116,7 @@ async def test_a_parked_run_offers_only_the_decisions_that_continue_it(edit, off
 
 
 async def test_every_retry_warns_of_a_lost_lock_and_only_a_rerun_is_offered():
-    outages = [1]
+    outages = Ledger([1])
 
     def push() -> None:
         if outages and outages.pop():
@@ -283,13 +284,13 @@ async def test_a_fork_is_offered_outside_lock_blocks_and_before_a_cleanup():
         assert await offering(d, task, "Fork after this step", steps) == working
 
 
-async def test_a_retry_is_offered_only_after_the_checkpoint():
+async def test_no_retry_from_a_step_is_offered_with_a_checkpoint():
     agent = Agent()
 
     @agent.task(retry=Retry(1))
     async def job(ctx: Context) -> None:
         await ctx.step(str, "before")
-        ctx.save_checkpoint(1)
+        await ctx.step(lambda: ctx.save_checkpoint(1), key="save")
         await ctx.step(str, "after")
         charge()
 
@@ -297,10 +298,9 @@ async def test_a_retry_is_offered_only_after_the_checkpoint():
         d.cluster.work(agent)
         task, client = (await start(d, job)).task_id, d.cluster.client
         steps = [one.number for one in await client.journal.read(task) if one.key.startswith("str")]
-        with pytest.raises(FailedPreconditionError, match="precedes the checkpoint"):
+        with pytest.raises(FailedPreconditionError, match="resume from its checkpoint"):
             await client.tasks.retry(task, from_entry=steps[0])
-        assert await offering(d, task, "Retry from this step", steps) == [steps[1]]
-        await client.tasks.retry(task, from_entry=steps[1])
+        assert await offering(d, task, "Retry from this step", steps) == []
 
 
 @pytest.mark.parametrize("state", ["failed", "cancelled", "completed"])
