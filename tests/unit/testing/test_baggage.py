@@ -31,7 +31,7 @@ class App:
 async def test_it_reaches_all_descendants_and_forks(cluster):
     app = App(outer=ODD, root=ODD)
 
-    @app.agent.subscribe("news")
+    @app.agent.subscribe("news", subscription="reader")
     async def reader(value: int) -> None: ...
 
     @app.agent.workflow()
@@ -42,7 +42,7 @@ async def test_it_reaches_all_descendants_and_forks(cluster):
     async def root(ctx: Context) -> None:
         await ctx.call(inner)
         await ctx.publish("news", 1)
-        await app.leaf.submit()
+        await app.leaf.options(idempotency_key=ctx.task_id).submit()
 
     @app.agent.workflow()
     def outer():

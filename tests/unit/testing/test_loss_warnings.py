@@ -1,24 +1,25 @@
-"""Warnings about behavior that programs may rely on, but that can lose or repeat work."""
+"""Warnings and errors about behavior that can lose or repeat work."""
 
 import asyncio
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
 from pydantic import SecretStr
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Budget, Context, Rate, Result, Results, wait_for
+from agentnode import Agent, Budget, Context, Rate, Result, Results, TaskFailedError, wait_for
 from agentnode.base.task_warnings import warn_once_per_process
+from coord.client import WorkflowFailedError
 from coord.client.serializer import doubts
 from coord.workflow.problems import DefinitionWarning
-from tests.support.deploys import Deploys
 
 both_ways = pytest.mark.parametrize("is_wrong", [True, False])
 
 
-@pytest.fixture
-async def app(cluster):
-    return Deploys(cluster)
+def fails_if(is_wrong: bool, text: str):
+    failures = TaskFailedError, WorkflowFailedError
+    return pytest.raises(failures, match=text) if is_wrong else nullcontext()
 
 
 @pytest.fixture(autouse=True)
@@ -34,18 +35,22 @@ def warned():
 
 
 @both_ways
-async def test_a_timeout_that_is_not_recorded(app, warned, is_wrong):
-    async def body(ctx):
-        step = asyncio.create_task(ctx.step(app.slowly, "a", 5))
+async def test_a_timeout_that_is_not_recorded(cluster, is_wrong):
+    agent = Agent()
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        step = asyncio.create_task(ctx.step(asyncio.sleep, 5))
         await asyncio.wait([step], timeout=1 if is_wrong else 10)
         await step
 
-    await app.deploy(body)
-    assert warned("outlived a timeout") == is_wrong
+    cluster.work(agent)
+    with fails_if(is_wrong, "outlived a timeout"):
+        await (await work.submit()).result()
 
 
 @both_ways
-async def test_a_submit_that_a_restart_repeats(cluster, warned, is_wrong):
+async def test_a_submit_that_a_restart_repeats(cluster, is_wrong):
     agent = Agent()
 
     @agent.task()
@@ -55,12 +60,11 @@ async def test_a_submit_that_a_restart_repeats(cluster, warned, is_wrong):
     async def parent(ctx: Context) -> None:
         await (notify if is_wrong else notify.options(idempotency_key="n")).submit()
         await ctx.sleep(1_000)
-        await ctx.sleep(1_000)
-        await notify.submit()  # only the last run gets here
 
     cluster.work(agent)
-    await (await parent.submit()).result()
-    assert warned("the work runs twice") == is_wrong
+    with fails_if(is_wrong, "every replay would submit it again"):
+        await (await parent.submit()).result()
+    assert len(await cluster.client.tasks.list()) == (1 if is_wrong else 2)
 
 
 @both_ways
@@ -94,7 +98,7 @@ async def test_a_renamed_subscription(cluster, warned, is_wrong):
 
 
 @both_ways
-async def test_a_missing_field_in_the_input_of_a_child_workflow(cluster, warned, is_wrong):
+async def test_a_missing_field_in_the_input_of_a_child_workflow(cluster, is_wrong):
     agent = Agent()
 
     @agent.task()
@@ -113,25 +117,21 @@ async def test_a_missing_field_in_the_input_of_a_child_workflow(cluster, warned,
         return payment.node(quote.node()["discuont" if is_wrong else "discount"])
 
     cluster.work(agent)
-    await (await order.start()).result()
-    assert warned("which does not exist") == is_wrong
+    with fails_if(is_wrong, "which does not exist"):
+        await (await order.start()).result()
 
 
 @both_ways
-async def test_an_effect_in_a_cached_task_is_reported_once_for_many_tasks(cluster, is_wrong):
+async def test_an_effect_in_a_cached_task(cluster, is_wrong):
     agent = Agent()
 
     @agent.task(cache_ms=1_000 * is_wrong)
-    async def pay(ctx: Context, order: int) -> None:
+    async def pay(ctx: Context) -> None:
         await ctx.once("pay", lambda: asyncio.sleep(0))
 
     cluster.work(agent)
-    with capture_logs() as logs:
-        for orders in range(5), [5]:
-            await pay.map(orders)
-            await cluster.advance(601 if is_wrong and 0 in orders else 1)
-    counts = [one.get("suppressed", 0) for one in logs if "cache hit skips" in one["event"]]
-    assert counts == ([0, 4] if is_wrong else [])
+    with fails_if(is_wrong, "a cache hit skips it"):
+        await (await pay.submit()).result()
 
 
 @both_ways
@@ -148,7 +148,8 @@ async def test_a_schedule_that_was_removed_from_the_code(cluster, warned, is_wor
             return sweep.node()
 
         if is_declared:
-            agent.schedule(every_ms=2_000)(nightly if is_workflow else sweep)
+            target = nightly if is_workflow else sweep
+            agent.schedule(every_ms=2_000, name=target.name)(target)
         workers = cluster.work(agent)
         await cluster.advance(5)
         await workers.stop()
@@ -159,7 +160,7 @@ async def test_a_schedule_that_was_removed_from_the_code(cluster, warned, is_wor
 async def test_the_queued_runs_of_a_renamed_schedule(cluster, warned, is_wrong):
     old, new, ran = Agent(), Agent(), []
 
-    @old.schedule(every_ms=2_000)
+    @old.schedule(every_ms=2_000, name="sweep")
     async def sweep() -> None: ...
 
     @new.task(aliases=["sweep"])
@@ -167,7 +168,7 @@ async def test_the_queued_runs_of_a_renamed_schedule(cluster, warned, is_wrong):
         ran.append(True)
 
     if not is_wrong:
-        new.schedule(every_ms=2_000)(clean)
+        new.schedule(every_ms=2_000, name="sweep")(clean)
     async with cluster.work(old):
         await cluster.advance(1)
     await cluster.advance(5)
@@ -191,7 +192,7 @@ async def test_a_rename_that_splits_a_limit(cluster, warned, limit):
 
 
 @both_ways
-async def test_a_child_workflow_without_a_result(cluster, warned, is_wrong):
+async def test_a_child_workflow_without_a_result(cluster, is_wrong):
     agent = Agent()
 
     @agent.task()
@@ -208,17 +209,18 @@ async def test_a_child_workflow_without_a_result(cluster, warned, is_wrong):
         return check.node(child.node())
 
     cluster.work(agent)
-    await (await parent.start()).result()
-    assert warned("'child' has no result") == is_wrong
+    with fails_if(is_wrong, "'child' has no result"):
+        await (await parent.start()).result()
 
 
-@both_ways
-async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, caplog, warned, is_wrong):
+@pytest.mark.parametrize("mistake", ["", "no map flattens them", "a failed item is null too"])
+async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, mistake):
     agent = Agent()
 
     @agent.task()
     async def read(page: int) -> Result[int | None]:
-        return Result(None, items=[page]) if is_wrong else Result(page)
+        items = [page] if "flattens" in mistake else None
+        return Result(None if "null" in mistake else page, items=items)
 
     @agent.task()
     async def count(pages: Results[int | None]) -> None: ...
@@ -232,9 +234,8 @@ async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, caplog, warne
         return child.node(read.map([1, 2]))
 
     cluster.work(agent)
-    await (await parent.start()).result()
-    assert warned("no map flattens them") == is_wrong
-    assert caplog.text.count("a failed item is null too") == is_wrong
+    with fails_if(bool(mistake), mistake):
+        await (await parent.start()).result()
 
 
 @pytest.mark.slow
@@ -259,8 +260,12 @@ async def test_a_secret_without_an_annotation(cluster, caplog, where, is_wrong):
     tasks = {"argument": argument, "arguments": arguments, "step": step}
     task = tasks.get(where) or agent.task()(fetch)
     cluster.work(agent)
-    await (await task.submit(*[secret] * ("argument" in where))).result()
-    assert ("has no annotation" in caplog.text) == is_wrong
+    if "argument" in where:  # the submitter is no run, so it only gets a warning
+        await (await task.submit(secret)).result()
+        assert ("has no annotation" in caplog.text) == is_wrong
+    else:
+        with fails_if(is_wrong, "has no annotation"):
+            await (await task.submit()).result()
 
 
 async def test_the_retention_of_a_node(cluster):

@@ -194,7 +194,7 @@ async def test_a_late_subscriber_hears_once_of_a_lost_worker_and_a_deadline():
     def order():
         return pack.node().when(approve("ship").approved)
 
-    @app.subscribe("events")
+    @app.subscribe("events", subscription="notify")
     async def notify(event: QueueEvent) -> None:
         heard.append((event.kind, event.task_id or event.workflow_id))
 
@@ -266,13 +266,14 @@ async def test_a_failing_receiver_of_a_notifiers_message_causes_no_loop(through)
         await ctx.receive_message(returns=str)
         if through == "agent":
             raise PermanentError("down")
-        await (fail.submit() if through == "child" else escalate.start())
+        child = fail.options(idempotency_key=ctx.task_id)
+        await (child.submit() if through == "child" else escalate.start(id=ctx.task_id))
 
-    @app.subscribe("alerts")
+    @app.subscribe("alerts", subscription="page")
     async def page(message: str) -> None:
         raise PermanentError("down")
 
-    @app.subscribe("events")
+    @app.subscribe("events", subscription="notify")
     async def notify(ctx: Context, event: QueueEvent) -> None:
         if event.kind == "run.dead" and len(handled) < 10:
             handled.add(event.id)

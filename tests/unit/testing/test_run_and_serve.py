@@ -11,6 +11,7 @@ from agentnode import Agent, Context, PermanentError, Retry, approve, gather
 from coord.client import CoordError, FailedPreconditionError, TaskFailedError, WorkflowFailedError
 from coord.testing import LocalCluster
 from tests.support.cross_products import sampled
+from tests.support.observers import Ledger, Tally
 
 
 @pytest.fixture
@@ -82,7 +83,7 @@ async def test_the_order_of_a_set_does_not_make_another_call(cluster):
 @pytest.mark.slow
 @pytest.mark.parametrize("top", ["parent", "flow", "outer"])
 async def test_a_failed_id_continues_once_the_bug_is_fixed(cluster, top):
-    agent, calls, broken = Agent(), Counter(), True
+    agent, calls, broken = Agent(), Tally(), True
 
     @agent.task()
     async def optional() -> None:
@@ -211,7 +212,7 @@ async def test_serve_runs_100_coroutines_agents_and_schedules(cluster):
         await ctx.receive()
         seen["mail"] += 1
 
-    @agent.schedule("30 * * * *")
+    @agent.schedule("30 * * * *", name="hourly")
     async def hourly() -> None:
         seen["hourly"] += 1
 
@@ -326,7 +327,7 @@ async def test_run_and_submit_find_each_others_runs_without_an_error(cluster, ki
     pytest.mark.parametrize("days", [0, 1, 40]),
 )
 async def test_an_interrupted_call_that_another_worker_completed(cluster, capsys, kind, days):
-    agent, sent, started = Agent(), [], asyncio.Event()
+    agent, sent, started = Agent(), Ledger(), asyncio.Event()
 
     @agent.task()
     async def report(ctx: Context) -> int:

@@ -14,6 +14,7 @@ from datetime import datetime
 import pytest
 
 from agentnode import Agent, Context
+from agentnode.handler.adapters import warn_once
 from coord.testing import explore
 from coord.testing.exploring import frontier
 from coord.testing.exploring.faults import Fault, Form, Kind, from_text, spot_of
@@ -137,8 +138,7 @@ async def waits(ctx: Context) -> None:
 
 @agent.task()
 async def hangs(ctx: Context) -> None:
-    await ctx.step(lambda: None)
-    if ctx.attempt > 1:
+    if await ctx.step(lambda: ctx.attempt, key="attempt") > 1:
         await asyncio.Event().wait()
 
 
@@ -181,22 +181,31 @@ async def unrepeatable(ctx: Context) -> None:
 
 
 @agent.task()
-async def submits(ctx: Context) -> None:
-    await waits.submit()
-    await ctx.step(lambda: None)
+async def steady(ctx: Context) -> None:
+    await ctx.step(str, "always")
+
+
+@agent.task()
+async def has_an_odd_tool(ctx: Context) -> None:
+    warn_once(ctx, "tool client", "a tool changes a client")
 
 
 @pytest.mark.slow
 async def test_warnings_about_unsafe_code_are_failures():
-    assert "calls datetime.now() outside a step" in str(await failure(running(dated)))
-    error = await failure(running(submits), without=CRASHES_ONLY)
-    assert "unsafe code: task 'submits': an interrupted handler submits" in str(error)
+    async def never_waits(cluster):
+        cluster.work(agent)
+        await dated.submit()
+        await cluster.advance(1)
+
+    assert "calls datetime.now() outside a step" in str(await failure(never_waits))
+    error = await failure(running(has_an_odd_tool))
+    assert "unsafe code: task 'has_an_odd_tool': a tool changes a client" in str(error)
 
 
 @pytest.mark.slow
 async def test_a_replay_that_differs_is_a_failure():
     error = await failure(running(unrepeatable), without=[*CRASHES_ONLY, "warnings"])
-    assert "after a restart, task t2 (unrepeatable) observed" in str(error)
+    assert "task t2 'unrepeatable' is parked: the replay differs" in str(error)
 
 
 @pytest.mark.slow
@@ -223,7 +232,7 @@ async def test_a_failure_that_does_not_repeat_says_so():
     failed = []
 
     async def scenario(cluster):
-        await running(unrepeatable)(cluster)
+        await running(steady)(cluster)
         if cluster.crashes and not failed:
             failed.append(True)
             raise KeyError("once")
