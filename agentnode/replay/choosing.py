@@ -12,7 +12,7 @@ from agentnode.base.services import ContextServices
 from agentnode.replay.execution.rules import Rules
 from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.store import Journal
-from agentnode.replay.reader.past import has_plain_calls
+from agentnode.replay.reader.past import has_plain_calls, predates_journals
 from agentnode.replay.reader.rules import ReaderRules
 from agentnode.replay.strict.records import uses_strict_rules
 from agentnode.replay.strict.rules.matching import StrictRules
@@ -30,7 +30,7 @@ async def follows_strict_rules(held: HeldTask, services: ContextServices) -> boo
     found, left = shows_strict_rules(held.claim), held.claim.handover
     if found is None and left is not None and left.journal_length > len(left.journal):
         found = _is_strict(await Journal(held, services.journal).load(), "")
-    return found
+    return False if found is None and predates_journals(left) else found
 
 
 def _is_strict(entries: Sequence[JournalEntry], wait_key: str) -> bool | None:

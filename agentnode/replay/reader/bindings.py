@@ -47,10 +47,17 @@ class Bindings:
                 return True  # such calls are interchangeable
             if data is None or recorded_values != values:
                 return False
-            is_respelled = self._is_other_python and any(map(depends_on_python, bound_to(call)))
-            return (is_only and is_respelled) or self._is_captured(call, data)
+            return (is_only and self._may_be_respelled(call)) or self._is_captured(call, data)
 
         return fits
+
+    def _may_be_respelled(self, call: Call) -> bool:
+        """Return whether the same bound values may have had another hint. That of a `partial`
+        includes a memory address, which differs between processes."""
+        return any(
+            isinstance(one, partial) or (self._is_other_python and depends_on_python(one))
+            for one in bound_to(call)
+        )
 
     def _data_of(self, call: Call) -> list[object] | None:
         """Return the bound values that the strict rules count, or None if they reject one."""

@@ -67,6 +67,11 @@ class ReaderParking(StrictParking):
         if self.change is not refusal and self.change and isinstance(outcome, Failed):
             self.change = refusal or _with_remedy(self.change)
 
+    def note_of(self) -> dict[str, Any] | None:
+        """After `--keep`, a worker of 0.9.0 requires two more fields."""
+        note = super().note_of()
+        return note and note | {"renamed": {}, "added": []}
+
     def _revocation(self) -> None:
         return None
 

@@ -11,6 +11,7 @@ Two kinds of record need not be reached:
 from __future__ import annotations
 
 import json
+import re
 from bisect import bisect
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -29,12 +30,19 @@ READER: Final = "reader"  # the mark `code` of the entries that this package has
 _UNKNOWN: Final = "unknown"  # equals no branch of the run, and none of their functions
 _CALLS: Final = (JournalState.STEP, JournalState.WAITED, JournalState.TIMED_OUT)
 _SIGNALS: Final = (JournalState.SIGNAL, JournalState.SIGNAL_TAKEN)
+_STEP_SCOPE: Final = re.compile(r"step (?P<identity>.+?)(?:#(?P<count>\d+))?")
 
 
 def has_plain_calls(entries: Iterable[JournalEntry], wait_key: str) -> bool:
     """Return whether a journal without hints has calls. No strict run begins with such a call."""
     is_waiting = bool(wait_key) and "\x1f" not in wait_key
     return is_waiting or any(one.state in _CALLS and not one.hint for one in entries)
+
+
+def predates_journals(left: Handover | None) -> bool:
+    """Return whether a task's last attempt was below feature level 4, when effects were in the
+    key-value store. The cluster knows neither the number nor the end of such an attempt."""
+    return left is not None and not (left.attempt or left.ended_unix_ms)
 
 
 def id_in(address: Address, count: int) -> str:
@@ -52,7 +60,7 @@ class DefaultPast(Past):
         self.slots: dict[str, Slot] = {}
         self.unscoped: set[Record] = set()
         self.stamps: set[str] = set()
-        self.has_kept_pairs = False  # an operator has given a call the outcome of another one
+        self._kept: dict[str, str] = {}  # changed calls, and the calls whose outcomes they get
         self._off_path: set[str] = set()
         self._marked_since = 0  # the number of the first entry that shows its source
         super().__init__(entries, history, left, source)
@@ -71,7 +79,21 @@ class DefaultPast(Past):
             note = json.loads(entry.outcome)
             self._off_path.update(note.get("inserted", ()), note.get("off", ()))
             self._off_path.difference_update(note.get("on", ()))
-            self.has_kept_pairs |= bool(note.get("kept"))
+            self._kept.update(note.get("kept", {}))
+
+    def kept_pairs(self) -> list[tuple[Address, Slot]] | None:
+        """Return the changed calls to which an operator has given the outcomes of other calls, each
+        with that outcome's slot. Return None unless those are all steps without a key."""
+        pairs = []
+        for changed, original in self._kept.items():
+            slot = self.slots.get(original)
+            if slot is None or slot.address.kind is not Kind.STEP or slot.failure is not None:
+                return None
+            if not (self._history.outcome(slot) and (found := _STEP_SCOPE.fullmatch(changed))):
+                return None
+            counts = (int(found["count"] or 1),)
+            pairs.append((slot.address._replace(identity=found["identity"], counts=counts), slot))
+        return pairs
 
     def _add_outcomes(self) -> None:
         """A call that ran again after a failure may have a second slot, with other hints."""

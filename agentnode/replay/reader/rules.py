@@ -80,10 +80,12 @@ class ReaderRules(StrictRules):
         await pause_loading(entries)
         self.gate.past = self._past = past = DefaultPast(entries, self.history, left, self.source)
         wait_key = "" if left is None else left.wait_key
-        self._slots = Slots(self.history, past.slots.values(), wait_key, self.branches.started)
+        kept = past.kept_pairs()
+        recorded = [(one.address, one) for one in past.slots.values()] + (kept or [])
+        self._slots = Slots(self.history, recorded, wait_key, self.branches.started)
         self._bindings = Bindings(self.application, self.checks.shared, past.stamps)
         self._run.handled_children = handled_children(entries)
-        if past.has_kept_pairs:
+        if kept is None:
             self.parking.refuse("an operator has given one of its calls the outcome of another")
         await pause_loading(entries)
 

@@ -17,18 +17,23 @@ from agentnode.replay.reader.hints import stable_part
 
 
 class Slots:
-    """Counts the calls of one run. `started` has the hints of its branches."""
+    """Counts the calls of one run. `recorded` has the slots of the journal, each with the address
+    of a call that may take it. `started` has the hints of the run's branches."""
 
     def __init__(
-        self, history: History, recorded: Iterable[Slot], wait_key: str, started: Container[str]
+        self,
+        history: History,
+        recorded: Iterable[tuple[Address, Slot]],
+        wait_key: str,
+        started: Container[str],
     ) -> None:
         self._history, self._wait_key, self._started = history, wait_key, started
         self._counts: Counter[Hashable] = Counter()
         self._used: dict[Hashable, set[int]] = defaultdict(set)
         self._states: dict[Hashable, set[str]] = defaultdict(set)
         self._recorded: dict[Hashable, deque[Slot]] = defaultdict(deque)
-        for slot in sorted(recorded, key=lambda one: one.address.counts[-1]):
-            kind, _, identity, counts, hints = slot.address
+        for address, slot in sorted(recorded, key=lambda one: one[0].counts[-1]):
+            kind, _, identity, counts, hints = address
             self._used[who := (kind, identity)].add(counts[-1])
             self._states[who].add(hints.state)
             for group in _groups(hints):
