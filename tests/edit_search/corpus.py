@@ -169,8 +169,8 @@ async def idempotent_step(ctx: Context, order: str = "order-a") -> str:
 @agent.task()
 async def lambdas(ctx: Context) -> str:
     question = "Where is my parcel?"
-    await ctx.step(lambda: ask("Internal notes: " + question))
-    reply = await ctx.step(lambda: ask("Reply: " + question))
+    await ctx.step(lambda: ask("Internal notes: " + question), key="notes")
+    reply = await ctx.step(lambda: ask("Reply: " + question), key="answer")
     await ctx.wait("approved")
     return await ctx.once(mail, "ann", reply, key="reply")
 
@@ -189,7 +189,7 @@ async def closures_in_a_loop(ctx: Context) -> list[str]:
 
 
 async def complete(ctx: Context, prompt: str) -> str:
-    return await ctx.step(lambda: ask(prompt))
+    return await ctx.step(lambda: ask(prompt), key="complete")
 
 
 @agent.task()
@@ -256,21 +256,15 @@ async def send_for_review(ctx: Context) -> str:
 
 
 @agent.task()
-async def checkpointed_payments(ctx: Context) -> list[str]:
-    receipts = ctx.checkpoint_json([])
-    for order in ORDERS[len(receipts) :]:
-        receipts.append(await ctx.once(pay, order, key=order))
-        ctx.save_checkpoint(receipts)
-        await ctx.sleep(minutes(1), key=f"pause-{order}")
-    return receipts
-
-
-@agent.task()
 async def checkpointed_summaries(ctx: Context) -> list[str]:
-    summaries = ctx.checkpoint_json([])
-    while len(summaries) < 2:
-        summaries.append(await ctx.step(ask, f"Summarize page {len(summaries)}"))
-        ctx.save_checkpoint(summaries)
+    async def summarize() -> list[str]:
+        summaries = ctx.checkpoint_json([])
+        while len(summaries) < 2:
+            summaries.append(await ask(f"Summarize page {len(summaries)}"))
+            ctx.save_checkpoint(summaries)
+        return summaries
+
+    summaries = await ctx.step(summarize)
     await ctx.wait("approved")
     return summaries
 
@@ -298,7 +292,7 @@ def plain_refund(ctx: TaskContext, order: str = "order-a") -> str:
 @agent.task()
 def plain_lambdas(ctx: TaskContext) -> str:
     topic = "tides"
-    ctx.step(lambda: ask_blocking("Outline " + topic))
-    text = ctx.step(lambda: ask_blocking("Write about " + topic))
+    ctx.step(lambda: ask_blocking("Outline " + topic), key="outline")
+    text = ctx.step(lambda: ask_blocking("Write about " + topic), key="write")
     ctx.wait("approved")
     return ctx.once(lambda: world.publish(text), key="publish")

@@ -40,7 +40,7 @@ async def child(ctx: Context, order: str) -> str:
 _STEPS = {
     "function": "ctx.step(ask, 'prompt {argument}')",
     "keywords": "ctx.step(look_up, query='query {argument}')",
-    "lambda": "ctx.step(lambda: ask({name}))",
+    "lambda": "ctx.step(lambda: ask({name}), key='lambda')",
     "method": "ctx.step(Account({name}).balance)",
     "key": "ctx.step(ask, {name}, key={name})",
 }

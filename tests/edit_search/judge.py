@@ -237,33 +237,10 @@ def _differences(evidence: Evidence) -> Iterator[str]:
     right = fresh.ending, without_serials(fresh.result)
     if evidence.expected is not None:
         right = "completed", evidence.expected
-    if (trial.ending, without_serials(_in_original_words(trial, fresh))) != right:
+    if (trial.ending, without_serials(trial.result)) != right:
         yield f"{trial.ending} with {trial.result}, instead of {right[0]} with {right[1]}"
     elif missing := _actions(fresh) - _actions(trial):
         yield f"never did {sorted(missing)}"
-
-
-def _in_original_words(trial: Ledger, fresh: Ledger) -> str:
-    """Return the result without the effect of an edit on steps that a rollback may keep.
-
-    While one branch is about to park the run, another may finish a step that the original code had
-    left undone. A step keeps its outcome when its body changes, also back to the original."""
-
-    def place(call: Call) -> Hashable:
-        return call.task, call.site, call.occurrence
-
-    done = {place(call) for call in trial.calls if call.release == 0 and call.outcome}
-    original = {place(call): call.outcome for call in fresh.calls}
-    unfinished = [call for call in trial.calls if call.release == 1 and call.ended_at is None]
-    result = trial.result
-    for call in trial.calls:
-        if (call.release, call.method) != (1, "step") or not call.outcome or place(call) in done:
-            continue
-        others = (one for one in unfinished if one not in call.with_parents())
-        if any(one.execution == call.execution and one.began_at < call.ended_at for one in others):
-            old = original.get(place(call), call.outcome)
-            result = result.replace(call.outcome.strip("'"), old.strip("'"))
-    return result
 
 
 def _is_effect_in_doubt(ledger: Ledger) -> bool:

@@ -1,11 +1,9 @@
-"""The worker's shortcuts for hints and keys write the same journals as their definitions."""
+"""The worker's shortcut for keys writes the same journals as their definition."""
 
 import re
 
 import pytest
 
-from agentnode.replay.default import marking
-from agentnode.replay.journal.marks import Hints
 from agentnode.replay.journal.slots import Address, Note
 from coord.client.journal import Journal
 from coord.common.journal_keys import HINT_MARK
@@ -36,10 +34,9 @@ async def writes_of_the_corpus():
 
 
 @pytest.mark.slow
-async def test_the_corpus_records_the_same_bytes_without_the_shortcuts(monkeypatch, request):
+async def test_the_corpus_records_the_same_bytes_without_the_shortcut(monkeypatch, request):
     request.addfinalizer(remove_files)
     actual = await writes_of_the_corpus()
     monkeypatch.setattr(Address, "key", defined_key)
-    monkeypatch.setattr(marking, "_hints", Hints)
     assert len(actual) > 50
     assert actual == await writes_of_the_corpus()

@@ -43,8 +43,8 @@ def ignore_rejections(patch):
 def confuse_steps(patch):
     step, first = Context.step, {}
 
-    async def return_the_first_outcome(ctx, *args):
-        return first.setdefault(ctx.task_id, await step(ctx, *args))
+    async def return_the_first_outcome(ctx, *args, **options):
+        return first.setdefault(ctx.task_id, await step(ctx, *args, **options))
 
     patch.setattr(Context, "step", return_the_first_outcome)
 
@@ -125,8 +125,6 @@ async def test_a_bug_in_the_fresh_runs_does_not_excuse_itself(monkeypatch):
         ("draft_signal_publish", "approve", "key='draft') pass", "fail1", "publish", 1),
         # It pays twice by itself.
         ("idempotent_step", "approve", "order) receipt = await", "fail0", "pay", 2),
-        # Nobody has seen the first draft.
-        ("draft_approve_publish", "approve", "Be brief.2", "fail3", "model", 2),
     ],
 )
 async def test_a_programs_own_doing_is_no_fault(name, answer, edited, stop, kind, count):
@@ -138,11 +136,10 @@ async def test_a_programs_own_doing_is_no_fault(name, answer, edited, stop, kind
 
 
 @pytest.mark.slow
-async def test_a_rollback_keeps_a_step_that_another_branch_finished_before_the_run_parked():
+async def test_no_branch_runs_an_edited_step_before_the_run_is_parked():
     verdict = await run_case("generated.3/approve/fail1/add-approval:20+reword:30.47")
     assert verdict.ledger.was_parked
-    assert [one.subject for one in verdict.ledger.of_kind("model")] == ["item4", "item52"]
-    assert "item52" in verdict.ledger.result
+    assert [one.subject for one in verdict.ledger.of_kind("model")] == ["item4", "item5"]
     assert not verdict.faults, verdict
 
 

@@ -117,7 +117,7 @@ def test_a_name_that_is_read_as_an_option_or_a_file_is_caught() -> None:
 
 # ---- the product's advice
 
-agent = Agent(queue="q", strict=True)
+agent = Agent(queue="q")
 
 
 @agent.task()

@@ -93,10 +93,10 @@ def of_run(ctx, name, wait_ms):
     return ctx.lock(name, wait_ms=wait_ms)
 
 
-async def trial(seed, *, strict, lock=of_run):
+async def trial(seed, *, lock=of_run):
     """Return the stale writes, and the runs that have not ended."""
     ledger.__init__(seed)
-    rng, agent = random.Random(seed), Agent(strict=strict)
+    rng, agent = random.Random(seed), Agent()
 
     @agent.task(retry=Retry(4, max_lost_leases=100), retention_ms=10**9)
     async def work(ctx: Context, node: list, who: str) -> None:
@@ -122,16 +122,15 @@ async def trial(seed, *, strict, lock=of_run):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("strict", [True, False])
 @pytest.mark.parametrize(
     "seeds", [(0, 126, 163), pytest.param(range(500), marks=pytest.mark.long)], ids=str
 )
-async def test_no_write_is_stale_and_every_run_ends(seeds, strict):
+async def test_no_write_is_stale_and_every_run_ends(seeds):
     for seed in seeds:
-        assert await trial(seed, strict=strict) == ([], []), seed
+        assert await trial(seed) == ([], []), seed
 
 
 @pytest.mark.slow
 async def test_the_ledger_notices_a_missing_lock():
-    stale, _ = await trial(0, strict=True, lock=lambda *_: contextlib.nullcontext())
+    stale, _ = await trial(0, lock=lambda *_: contextlib.nullcontext())
     assert stale

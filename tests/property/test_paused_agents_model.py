@@ -14,7 +14,7 @@ ENDINGS = ("return", "return", "restart", "loop", "die")
 
 
 def release(name: str, taken: dict) -> Agent:
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.mailbox("desk", name=name, retention_ms=30_000)
     async def desk(ctx: Context) -> None:

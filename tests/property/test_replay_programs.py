@@ -8,18 +8,13 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from agentnode.replay.default.changes.comparison import Comparison
-from agentnode.replay.default.changes.guard import Guard
-from agentnode.replay.default.changes.outlook import Outlook
+from agentnode.offline.preview import Preview
+from agentnode.replay.strict.judge import Judge
 from tests.support.edit_trials import run_edited
 from tests.support.handler_programs import draw
 from tests.support.replay_trials import bench
 
 STEP, OTHER = ("step", "lambda", 0), ("step", "method", 1)
-FAILED_ONCE = (310, 504, 743, 824, 1890, 2423, 2527, 2895, 2899, 5741, 10357, 11779, 61499)
-FAILED_ONCE += (101326, 102574, 102857, 104618, 106804, 204059, 212247, 212832)
-FAILED_ONCE += (313701, 313965, 411347, 412837)
-EDIT_FAILED_ONCE = (34, 41, 53, 122, 158, 161, 208, 220, 325, 365, 488)
 SEEDS = st.integers(0, 2**32)
 
 
@@ -53,18 +48,7 @@ def test_small_programs_interrupted_at_every_point(program, seed):
 
 @pytest.mark.slow
 def test_programs_interrupted_at_random_points():
-    asyncio.run(at_random([*range(20), *FAILED_ONCE]))
-
-
-@short_and_long(4, 8)
-def test_strict_programs_never_park(seeds):
-    async def run():
-        async with bench(strict=True) as one:
-            for seed in range(seeds):
-                await one.interrupt_messages_at_random(seed)
-                await one.interrupt_at_random(seed, board=seed % 2)
-
-    asyncio.run(run())
+    asyncio.run(at_random(range(40)))
 
 
 @pytest.mark.slow
@@ -85,21 +69,22 @@ async def test_programs_with_messages_interrupted_at_random_points(seeds):
 
 
 @short_and_long(8, 30)
-async def test_edited_programs_keep_their_past_or_are_parked(seeds):
-    endings = {(await run_edited(seed))[1] for seed in [*range(seeds), *EDIT_FAILED_ONCE]}
+async def test_edited_programs_are_parked_and_keep_their_past(seeds):
+    endings = {(await run_edited(seed))[1] for seed in range(seeds)}
     assert endings == {"continued", "rolled back", "kept", "rerun"}
 
 
 async def test_the_trials_notice_an_edit_that_goes_undetected(monkeypatch):
-    monkeypatch.setattr(Comparison, "missed", lambda *_: [])
-    with pytest.raises(AssertionError, match="continued, and saw"):
-        await run_edited(41)
+    init = Judge.__init__
+    monkeypatch.setattr(Judge, "__init__", lambda self, _, *a, **k: init(self, (), *a, **k))
+    with pytest.raises(AssertionError, match="completed"):
+        await run_edited(3)
 
 
 @short_and_long(12, 200)
 async def test_check_predicts_what_the_deploy_does(seeds):
     verdicts = {(await run_edited(seed, previews=True))[2] for seed in range(seeds)}
-    assert verdicts == {"continue", "parked", "undecided"}
+    assert verdicts == {"continue", "parked"}
 
 
 @pytest.mark.slow
@@ -109,8 +94,7 @@ async def test_a_replay_separates_removed_steps_from_those_that_outlived_a_failu
 
 
 async def test_the_trials_notice_a_check_that_promises_too_much(monkeypatch):
-    monkeypatch.setattr(Outlook, "is_gone", lambda *_: False)  # the new step runs, and then parks
-    monkeypatch.setattr(Guard, "may_park_after", lambda *_: False)
+    monkeypatch.setattr("agentnode.offline.preview._judged", lambda _: Preview("continue"))
     with pytest.raises(AssertionError, match=r"check said \['continue'"):
         await run_edited(3, previews=True)
 

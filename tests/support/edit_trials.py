@@ -1,8 +1,8 @@
 """Runs a generated handler up to a wait, edits one of its steps, and lets it continue.
 
-The run must end with its recorded past, or be parked. A parked run must end with that past after a
-rollback, and must end at all after an operator's rerun. `agentnode check` must predict which of the
-two happens, both before and after the last signal, unless it is undecided.
+An edit must park the run. It must then end with its recorded past after a rollback or `--keep`, and
+must end at all after an operator's rerun. `agentnode check` must predict whether it is parked, both
+before and after the last signal.
 
 python -m tests.support.edit_trials FIRST:LAST
 """
@@ -40,6 +40,8 @@ def logged(path):
 
 class EditedRun(Run):
     """Its steps have distinct arguments, as prompts do. `edit` applies to the step at `target`."""
+
+    __module__ = "contextlib"
 
     def __init__(self, ctx, world, child, edit="none", target=""):
         super().__init__(ctx, world, child)
@@ -85,7 +87,7 @@ class EditTrial:
         self._runs = []
         self._is_waiting = asyncio.Event()
 
-    async def _tick(self, where, path=None):
+    async def _tick(self, where):
         return
 
     def _release(self, edit="none", target=""):
@@ -142,8 +144,6 @@ class EditTrial:
         self.verdicts = [await self._check(new)]
         await task.signal("approved")
         self.verdicts.append(await self._check(new))
-        is_decided = "undecided" not in self.verdicts
-        assert is_decided or edit in ("setting", "rename", "add"), f"check is undecided: {about}"
 
     async def run(self):
         """Return the edit, and how the run has ended."""
@@ -165,9 +165,9 @@ class EditTrial:
             why = await tasks.explain(task.task_id)
             ending = "continued"
             real = "parked" if "PARKED" in why.reasons else "continue"
-            assert {*self.verdicts} <= {real, "undecided"}, f"check said {self.verdicts}: {about}"
-            if "PARKED" in why.reasons:
-                assert edit in ("prompt", "setting", "rename"), f"{why.summary}: {about}"
+            assert {*self.verdicts} <= {real}, f"check said {self.verdicts}: {about}"
+            assert (real == "parked") == (edit != "none"), f"{why.summary}: {about}"
+            if edit != "none":
                 ending = self._rng.choice(["rolled back", "kept", "rerun"])
             if ending == "kept":
                 await tasks.resolve(task.task_id, keep=True)

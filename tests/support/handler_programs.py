@@ -62,11 +62,7 @@ class StepError(Exception):
     pass
 
 
-class Interruption(Exception):  # noqa: N818
-    """Fails the attempt. Programs do not catch it."""
-
-
-NOT_CAUGHT = (Interruption, TaskCancelledError, PermanentError)
+NOT_CAUGHT = (TaskCancelledError, PermanentError)
 
 
 @dataclass(repr=False)
@@ -76,8 +72,6 @@ class Seen:
     path: str
     outcome: str
     kind: str = field(compare=False)
-    error: BaseException | None = field(default=None, compare=False, repr=False)
-    after_interruption: bool = field(default=False, compare=False, repr=False)
 
     def __repr__(self):
         return f"{self.path}={self.outcome}"
@@ -90,19 +84,14 @@ class World:
         self.rng = random.Random(seed)
         self.tick = tick
         self.drawn = 0
-        self.drawn_after = {}  # by value: how many attempts had failed when its run started
-        self.board_calls = {}  # by path: how many attempts had failed when it was first made
         self.effects = []
         self.children = {}
-        self.message_calls = {}  # by path: how many attempts had failed when it was first made
         self.received = []  # what the calls about messages have returned
         self.charged_in_steps = 0
         self.charged_late = 0  # by steps that had outlived their handler or its lease
         self.latest_run = None
         self.charged_outside = set()
-        self.nested_failures = {}  # by their text: how much the handler had observed before each
         self.failed_attempts = 0
-        self.fails_at = None  # the path after which the handler fails, until the attempt is over
         self.sleep_after = None  # the path after which the handler also sleeps
 
 
@@ -117,17 +106,16 @@ class Account:
 class Run:
     """One run of a program."""
 
-    lambda_key = None
-    shuffles = True
+    __module__ = "contextlib"  # the interpreter's own state is a library's, and not a call's data
+    lambda_key = "lambda"
 
     def __init__(self, ctx, world, child=None):
         self._ctx, self._world, self._child_task = ctx, world, child
         world.latest_run = self
-        # It also makes this object, which every branch gets, differ from one attempt to the next.
+        # This makes the object, which every branch gets, differ from one attempt to the next.
         self._failed_before = world.failed_attempts
         self.seen = []
         self.is_over = False
-        self._is_interrupted = False
 
     async def work(self, *args, **kwargs):
         world = self._world
@@ -138,7 +126,6 @@ class Run:
         world.charged_late += self.is_over or world.latest_run is not self
         world.drawn += 1
         value = f"v{world.drawn}"
-        world.drawn_after[value] = self._failed_before
         await world.tick("end")
         if world.rng.random() < 0.25:
             raise world.rng.choice([StepError, KeyError, TimeoutError])(value)
@@ -152,9 +139,9 @@ class Run:
             await self._call(f"{path}+", self._ctx.sleep(1_000), "timeout")
         return value
 
-    def _see(self, path, outcome, kind, error=None):
+    def _see(self, path, outcome, kind):
         if not self.is_over and not self._ctx.is_cancelled and "(" not in path:
-            self.seen.append(Seen(path, outcome, kind, error, self._is_interrupted))
+            self.seen.append(Seen(path, outcome, kind))
 
     async def _call(self, path, call, kind="value"):
         try:
@@ -167,19 +154,12 @@ class Run:
         except (Exception, asyncio.CancelledError) as error:
             is_wait = isinstance(error, WaitTimeoutError)
             text = "" if isinstance(error, asyncio.CancelledError) else str(error)
-            if "(" in path and text:
-                self._world.nested_failures[text] = len(self.seen)
-            self._see(
-                path, f"{type(error).__name__} {text}", "timeout" if is_wait else "failure", error
-            )
+            self._see(path, f"{type(error).__name__} {text}", "timeout" if is_wait else "failure")
             raise
         if "(" not in path:
             await self._world.tick("recorded")
             self._see(path, repr(value), kind)
-            await self._world.tick("seen", path)
-            if self._world.fails_at == path:
-                self._is_interrupted = True
-                raise Interruption
+            await self._world.tick("seen")
         return value
 
     # ---- durable calls
@@ -229,29 +209,16 @@ class Run:
         return value
 
     async def _board(self, path, call, timeout_ms):
-        world = self._world
-        began_after = world.board_calls.setdefault(path, self._failed_before)
         board = self._ctx.board.named(self._ctx.task_id)
-
-        async def make():
-            value = await call_board(board, path, call, timeout_ms)
-            world.drawn_after[value] = began_after
-            return value
-
-        return await self._call(path, make())
+        return await self._call(path, call_board(board, path, call, timeout_ms))
 
     async def _child(self, path):
         return await self._call(path, self._ctx.call(self._child_task, path))
 
     async def _message(self, path, *details):
-        world = self._world
-        began_after = world.message_calls.setdefault(path, self._failed_before)
-
         async def make():
             value = await call_about_message(self._ctx, path, *details)
-            world.received.append(value)
-            if value.startswith(path):
-                world.drawn_after[value] = began_after
+            self._world.received.append(value)
             return value
 
         return await self._call(path, make())
@@ -311,11 +278,7 @@ class Run:
         return value
 
     async def _compete(self, kind, work):
-        order = list(range(len(work)))
-        if self.shuffles:  # as `as_completed` does
-            self._world.rng.shuffle(order)
-        started = {at: asyncio.create_task(work[at]) for at in order}
-        tasks = [started[at] for at in range(len(work))]
+        tasks = list(map(asyncio.create_task, work))
         for task in tasks:
             task.add_done_callback(lambda done: done.cancelled() or done.exception())
         joins = kind != "race"
@@ -335,14 +298,6 @@ class Run:
                 task.cancel()
             if joins:
                 await asyncio.gather(*tasks, return_exceptions=True)
-
-
-class StrictRun(Run):
-    """The same under the strict rules, to which the interpreter's own state is a library's."""
-
-    __module__ = "contextlib"
-    lambda_key = "lambda"
-    shuffles = False
 
 
 def _pass_on(error):

@@ -1,6 +1,6 @@
 """Runs generated handlers on a cluster in memory, interrupts them, and checks the law of replay.
 
-python -m tests.support.replay_trials FIRST:LAST [--strict]    one interrupted trial for each seed
+python -m tests.support.replay_trials FIRST:LAST    one interrupted trial for each seed
 """
 
 import asyncio
@@ -18,10 +18,10 @@ from agentnode import Agent, Context, Retry
 from coord.client import Budget, DeadlineError, TaskFailedError
 from coord.testing import LocalCluster
 from tests.support.board_programs import applied_updates, with_board, write_meanwhile
-from tests.support.handler_programs import LIMIT, SIGNALS, Run, StrictRun, World, draw
+from tests.support.handler_programs import LIMIT, SIGNALS, Run, World, draw
 from tests.support.message_programs import Correspondent, with_messages
 
-INTERRUPTIONS = ("crash", "drain", "retry")
+INTERRUPTIONS = ("crash", "drain")
 
 
 class Trial:
@@ -38,11 +38,10 @@ class Trial:
         self._check = False  # the last run has yet to be compared
         self._bench = bench
         self._expected = []
-        self._old_values = set()  # recorded in attempts that have failed
         self._problems = []
         self._about = f"seed {seed}, plan {plan}, sleep after {sleep_after}, program {program}"
 
-    async def _tick(self, where, path=None):
+    async def _tick(self, where):
         interruption = self.plan.get(len(self.points))
         self.points.append(where)
         if interruption == "crash":
@@ -51,12 +50,6 @@ class Trial:
         elif interruption == "drain":
             self.drained = True
             self._bench.drain()
-        elif interruption == "retry" and where == "seen" and not self._has_seen(path):
-            self.world.fails_at = self.world.fails_at or path
-
-    def _has_seen(self, path):
-        """Return whether an earlier run got past this path, so that failing is no repetition."""
-        return any(one.path == path for run in self.runs[:-1] for one in run.seen)
 
     async def handle(self, ctx):
         self._compare()
@@ -65,41 +58,19 @@ class Trial:
         self._check = True
         try:
             return repr(await run.run(self.program, "p"))
-        except Exception as error:
+        except Exception:
             # A TaskGroup raises its errors also when it is unwound by a suspension.
             if not ctx.is_cancelled and not run.is_over:
-                self._failed(run, error)
+                self._failed()
             raise
         finally:
             run.is_over = True
 
-    def _failed(self, run, error):
-        """Expect only what came before the first failure that the retry repeats."""
+    def _failed(self):
+        """Expect nothing of the retry, because it repeats failed calls. The oracle judges that."""
         self._compare()
-        self._old_values.update(  # including those of branches that an attempt left behind
-            repr(value)
-            for value, failed in self.world.drawn_after.items()
-            if failed < self.world.failed_attempts
-        )
         self.world.failed_attempts += 1
-        self.world.fails_at = None
-        escaped = {id(one) for one in _chain(error)}
-        values = [(at, one.outcome) for at, one in enumerate(run.seen) if one.kind == "value"]
-        last = max((at for at, value in values if value not in self._old_values), default=-1)
-        self._old_values.update(value for _, value in values)
-        # A failure inside a step is dropped with that of the step, and precedes it in the journal.
-        nested = (self.world.nested_failures.get(str(one), len(run.seen)) for one in _chain(error))
-        first_nested = min(nested)
-        self._expected = []
-        for at, one in enumerate([] if self._bench.strict else run.seen):  # it repeats others
-            if at >= first_nested and isinstance(one.error, asyncio.CancelledError):
-                break
-            if one.kind == "failure" and (at > last or id(one.error) in escaped):
-                break
-            if one.after_interruption:
-                break
-            self._expected.append(one)
-        self._check = False
+        self._expected, self._check = [], False
 
     def _compare(self):
         """Check the last run against the longest one before it."""
@@ -113,7 +84,7 @@ class Trial:
     def verify(self, ending, spent):
         self._compare()
         world, problems = self.world, self._problems
-        is_refused = self._bench.strict and "outlived a timeout" in ending
+        is_refused = "outlived a timeout" in ending
         if not is_refused and any(
             map(ending.__contains__, ("ReplayError", "Permanent", "StepRunning"))
         ):
@@ -143,25 +114,12 @@ class Trial:
         assert not problems, f"{problems[0]}\n{self._about}"
 
 
-def _chain(error):
-    found, todo = [], [error]
-    while todo:
-        one = todo.pop()
-        if one is not None and not any(one is other for other in found):
-            found.append(one)
-            todo += [one.__cause__, one.__context__, *getattr(one, "exceptions", ())]
-    return found
-
-
 class Bench:
     """A cluster that runs one trial after the other."""
 
-    def __init__(self, cluster, *, strict=False):
-        self.cluster, self.strict = cluster, strict
-        self._agent = agent = Agent(strict=strict)
-        # An exception that comes and goes outside a step makes a handler nondeterministic.
-        self._interruptions = INTERRUPTIONS[:2] if strict else INTERRUPTIONS
-        self.interpreter = StrictRun if strict else Run
+    def __init__(self, cluster, interpreter=Run):
+        self.cluster, self.interpreter = cluster, interpreter
+        self._agent = agent = Agent()
         self._leaving = []
         self._trials = 0
 
@@ -239,7 +197,7 @@ class Bench:
         """Run a program once for each point and each way of interrupting it there."""
         plain = await self.run(program, seed)
         for number, where in enumerate(plain.points):
-            for interruption in ("retry",) if where == "seen" else ("crash", "drain"):
+            for interruption in () if where == "seen" else INTERRUPTIONS:  # it follows "recorded"
                 await self.run(program, seed, {number: interruption})
         for path in dict.fromkeys(one.path for run in plain.runs for one in run.seen):
             await self.run(program, seed, sleep_after=path)
@@ -249,28 +207,28 @@ class Bench:
         rng = random.Random(seed)
         program = draw(rng, rng.choice([4, 8, 12]))
         program = with_board(program, rng) if board else program
-        plan = {rng.randrange(30): rng.choice(self._interruptions) for _ in range(4)}
+        plan = {rng.randrange(30): rng.choice(INTERRUPTIONS) for _ in range(4)}
         await self.run(("sequence", program, ("sleep", 100)), seed, plan)
 
     async def interrupt_messages_at_random(self, seed):
         """Do the same with a program that sends and receives."""
         rng = random.Random(seed)
         program = with_messages(draw(rng, rng.choice([4, 8, 12])), rng)
-        plan = {rng.randrange(30): rng.choice(self._interruptions) for _ in range(4)}
+        plan = {rng.randrange(30): rng.choice(INTERRUPTIONS) for _ in range(4)}
         await self.run(("sequence", program, ("sleep", 100)), seed, plan)
 
 
 @contextlib.asynccontextmanager
-async def bench(*, strict=False):
+async def bench():
     async with LocalCluster() as cluster:
         await cluster.client.limits.set(LIMIT, budget=Budget(10**12))
-        yield Bench(cluster, strict=strict)
+        yield Bench(cluster)
 
 
-async def _main(seeds, strict):
+async def _main(seeds):
     failed = 0
     for first in seeds[::50]:
-        async with bench(strict=strict) as one:
+        async with bench() as one:
             for seed in range(first, min(first + 50, seeds.stop)):
                 try:
                     await one.interrupt_messages_at_random(seed)
@@ -291,4 +249,4 @@ if __name__ == "__main__":
     gc.freeze()
     gc.set_threshold(50_000)
     chosen = range(*map(int, sys.argv[1].split(":")))
-    sys.exit(bool(asyncio.run(_main(chosen, "--strict" in sys.argv))))
+    sys.exit(bool(asyncio.run(_main(chosen))))

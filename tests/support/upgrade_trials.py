@@ -48,7 +48,7 @@ class Upgrade:
         """Start the run under the default rules, and stop in its middle."""
         raise NotImplementedError
 
-    async def resume(self, *, strict: bool, to_the_end: bool) -> None:
+    async def resume(self, *, is_upgraded: bool, to_the_end: bool) -> None:
         raise NotImplementedError
 
     def _save(self, trial: object, log: list[bytes], now: datetime) -> None:
@@ -66,25 +66,23 @@ class Story(Upgrade):
 
     async def begin(self) -> None:
         case = replace(search.draw(self.seed), new=None)
-        trial, log = oracle.Trial(case, strict=False), []
+        trial, log = oracle.Trial(case), []
         async with cluster_from(log, START) as cluster:
             await trial.start(cluster)
             if await trial.play(1 + self.seed % 3) is not None:
                 return
             self._save(trial, log, cluster.now)
             await trial.finish()
-        if trial.stops or await faults(
-            trial.ledger
-        ):  # the default rules get it wrong by themselves
-            self.state = None
+        if trial.stops or await faults(trial.ledger):
+            self.state = None  # the default rules get it wrong by themselves
 
-    async def resume(self, *, strict: bool, to_the_end: bool) -> None:
+    async def resume(self, *, is_upgraded: bool, to_the_end: bool) -> None:
         trial = self._load()
-        trial.hand_over(strict=strict)
+        trial.hand_over()
         async with cluster_from(self.log, self.now) as cluster:
             await trial.start(cluster)
             ending = await (trial.finish() if to_the_end else trial.play(4 + self.seed % 3))
-            if strict and ending in (None, "parked"):
+            if is_upgraded and ending in (None, "parked"):
                 self.parked = trial.stops[-1] if ending else ""
                 self._save(trial, self.log, cluster.now)
                 return
@@ -94,7 +92,7 @@ class Story(Upgrade):
             self.faults.append(f"the run is {ending}: {trial.stops}")
 
 
-class _Interpreter(handler_programs.StrictRun):
+class _Interpreter(handler_programs.Run):
     """It follows both sets of rules, which differ for a key that several steps have."""
 
     __module__ = "contextlib"
@@ -107,10 +105,10 @@ class _Interpreter(handler_programs.StrictRun):
 class _Trial(replay_trials.Trial):
     on_point = None
 
-    async def _tick(self, where, path=None):
+    async def _tick(self, where):
         if self.on_point is not None:
             self.on_point()
-        await super()._tick(where, path)
+        await super()._tick(where)
 
     def __getstate__(self):
         runs = [SimpleNamespace(seen=one.seen) for one in self.runs]
@@ -129,13 +127,13 @@ class Program(Upgrade):
         rng = random.Random(self.seed)
         program = "sequence", handler_programs.draw(rng, rng.choice([4, 8, 12])), ("sleep", 100)
         trial = _Trial(None, program, self.seed, {rng.randrange(30): "crash" for _ in range(2)})
-        await self._play(trial, strict=False, points=rng.randrange(2, 16))
+        await self._play(trial, is_upgraded=False, points=rng.randrange(2, 16))
 
-    async def resume(self, *, strict: bool, to_the_end: bool) -> None:
+    async def resume(self, *, is_upgraded: bool, to_the_end: bool) -> None:
         points = None if to_the_end else 3 + self.seed % 7
-        await self._play(self._load(), strict=strict, points=points)
+        await self._play(self._load(), is_upgraded=is_upgraded, points=points)
 
-    async def _play(self, trial: _Trial, *, strict: bool, points: int | None) -> None:
+    async def _play(self, trial: _Trial, *, is_upgraded: bool, points: int | None) -> None:
         """Continue for a number of the points at which a trial can be interrupted."""
         last = None if points is None else len(trial.points) + points
 
@@ -144,8 +142,7 @@ class Program(Upgrade):
                 self._save(trial, self.log, cluster.now)
 
         async with cluster_from(log := self.log, self.now) as cluster:
-            client, bench = cluster.client, replay_trials.Bench(cluster, strict=strict)
-            bench.strict, bench.interpreter = True, _Interpreter
+            client, bench = cluster.client, replay_trials.Bench(cluster, _Interpreter)
             bench._trial, bench._drain = trial, asyncio.Event()
             trial._bench, trial.on_point = bench, on_point
             if not trial.task_id:
@@ -159,10 +156,10 @@ class Program(Upgrade):
             for _ in range(600):
                 await cluster.advance(1)
                 task = await client.tasks.get(trial.task_id)
-                if task.finished or self.state is not None or (strict and task.parked):
+                if task.finished or self.state is not None or (is_upgraded and task.parked):
                     break
             sending.cancel()
-            if self.state is None and strict and task.parked:
+            if self.state is None and is_upgraded and task.parked:
                 self.parked = task.parked
                 self._save(trial, log, cluster.now)
             if self.state is not None:
@@ -190,7 +187,7 @@ continue_file(Path({path!r}))
 def continue_file(path: Path) -> None:
     async def play() -> bool:
         for one in trials:
-            await (one.resume(strict=False, to_the_end=True) if one.log else one.begin())
+            await (one.resume(is_upgraded=False, to_the_end=True) if one.log else one.begin())
         return False
 
     trials = pickle.loads(path.read_bytes())
@@ -215,7 +212,7 @@ def begin(release: Build, seeds: Iterable[int]) -> list[Upgrade]:
 async def upgrade(trial: Upgrade, *, to_the_end: bool = False) -> Upgrade:
     """Return a copy of a trial that this build has continued."""
     trial = replace(trial, log=list(trial.log), faults=[])
-    await trial.resume(strict=True, to_the_end=to_the_end or trial.seed % 2 == 0)
+    await trial.resume(is_upgraded=True, to_the_end=to_the_end or trial.seed % 2 == 0)
     return trial
 
 

@@ -124,7 +124,7 @@ async def make(ctx, root: Path, step: dict) -> None:
 
 async def trial(seed: int) -> list[str]:
     """Return what went wrong."""
-    draw, agent = random.Random(f"faults {seed}"), Agent(strict=seed % 4 > 0)
+    draw, agent = random.Random(f"faults {seed}"), Agent()
     *stages, (final,) = program(seed)
     wrong.clear()
     failures.clear()

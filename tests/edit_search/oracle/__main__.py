@@ -32,7 +32,6 @@ def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser("python -m tests.edit_search.oracle", description=__doc__)
     add = parser.add_argument
     add("seeds", type=_seeds, help="a range such as 0:1000, one to print in full, or `known`")
-    add("--default-rules", action="store_true", help="run agents that are not strict")
     add("--shrink", action="store_true", help="print the smallest form of each faulty case")
     names = sorted({*FEATURES, *KINDS})
     add("--without", nargs="+", default=[], choices=names, help="features and edits to leave out")
@@ -43,10 +42,10 @@ async def _main(options: argparse.Namespace) -> bool:
     endings: Counter[str] = Counter()
     kinds: Counter[str] = Counter()
     for name, case in _cases(options):
-        verdict = await run(case, strict=not options.default_rules)
+        verdict = await run(case)
         endings[verdict.ending + " after a stop" * verdict.has_stopped] += 1
         if options.shrink and verdict.faults:
-            print(await shrink(verdict, strict=not options.default_rules))
+            print(await shrink(verdict))
         elif len(options.seeds or ()) == 1:
             print(verdict)
         for fault in verdict.faults[:1]:

@@ -1,4 +1,4 @@
-"""Programs that the default rules get wrong, with the faults or edits that it takes.
+"""Programs that the default rules of 0.9.0 get wrong, with the faults or edits that it takes.
 
 Each is a pair of cases. The second lacks the trigger, so the oracle must accept it."""
 

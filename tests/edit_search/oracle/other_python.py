@@ -76,7 +76,7 @@ async def start(path: Path, count: int) -> bool:
     with path.open("wb") as file:
         for seed in range(count):
             case = replace(draw(seed), new=None, edit="another Python", may_stop=False)
-            trial, log = Trial(case, strict=True), []
+            trial, log = Trial(case), []
             async with cluster_from(log, START) as cluster:
                 await trial.start(cluster)
                 if await trial.play(1 + seed % 3) is None:

@@ -80,8 +80,8 @@ def _diff(case: Case) -> str:
     return "\n".join(line for line in difflib.ndiff(old, new) if line[0] != "?")
 
 
-async def run(case: Case, *, strict: bool = True) -> Verdict:
-    trial = Trial(case, strict=strict)
+async def run(case: Case) -> Verdict:
+    trial = Trial(case)
     return await judged(case, trial, await trial.run())
 
 

@@ -16,14 +16,14 @@ from tests.edit_search.oracle.world import Service
 _BROKEN = ("NameError", "UnboundLocalError", "IndexError", "TypeError", "AttributeError")
 
 
-async def shrink(verdict: Verdict, *, strict: bool = True) -> Verdict:
+async def shrink(verdict: Verdict) -> Verdict:
     kind, tried = verdict.faults[0].kind, set()
     while True:
         for change, case in _smaller(verdict.case):
             if change in tried:
                 continue
             tried.add(change)
-            found = await run(case, strict=strict)
+            found = await run(case)
             is_same = found.faults and found.faults[0].kind == kind
             if is_same and _is_broken(found) <= _is_broken(verdict):
                 verdict = found

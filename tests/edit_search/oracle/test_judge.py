@@ -1,6 +1,7 @@
-"""The oracle finds the faults of the default rules, and faults that are planted in a ledger."""
+"""The oracle finds the faults of 0.9.0's default rules, and those planted in a ledger."""
 
 import ast
+import json
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -11,22 +12,51 @@ from tests.edit_search.oracle.judge import faults
 from tests.edit_search.oracle.known_faults import KNOWN_FAULTS, program
 from tests.edit_search.oracle.ledger import Action, Answer, Call, Execution, Observation, Outcome
 from tests.edit_search.oracle.search import run
-from tests.edit_search.oracle.shrinking import shrink
 from tests.edit_search.oracle.trial import Case
 from tests.edit_search.oracle.world import Service
+from tests.support.old_build import LAST_COMMIT, ROOT, extract, why_missing
 
 CORRECTED = {"a renamed field loses its value", "a timeout loses finished results"}
+FAULTY = sorted(KNOWN_FAULTS.keys() - CORRECTED)
+
+# The checkout comes last on the path, so that it supplies the oracle but not the product.
+JUDGE_THE_RELEASE = f"""
+import json, sys
+sys.path.append({str(ROOT)!r})
+from tests.edit_search.oracle.known_faults import KNOWN_FAULTS
+from tests.edit_search.oracle.running import run_quietly
+from tests.edit_search.oracle.search import run
+from tests.edit_search.oracle.shrinking import shrink
+
+async def main():
+    found = dict()
+    for name in sys.argv[1:]:
+        found[name] = [await run(case) for case in KNOWN_FAULTS[name]]
+    found["shrunk"] = [await shrink(found["a retry ships a refunded order"][0])]
+    for name, verdicts in found.items():
+        found[name] = [(one.ending, one.faults, one.case.old.source) for one in verdicts]
+    print(json.dumps(found))
+
+run_quietly(main())
+"""
+
+
+@pytest.fixture(scope="module")
+def on_release(tmp_path_factory):
+    """The ending, faults and source of each case, under the default rules of the last release."""
+    if why := why_missing(LAST_COMMIT):
+        pytest.skip(why)
+    release = extract(LAST_COMMIT, tmp_path_factory.mktemp("release"))
+    return json.loads(release.run("-c", JUDGE_THE_RELEASE, *FAULTY).splitlines()[-1])
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", sorted(KNOWN_FAULTS.keys() - CORRECTED))
-async def test_a_fault_of_the_default_rules_is_found(name):
-    case, control = KNOWN_FAULTS[name]
-    verdict = await run(case, strict=False)
-    assert verdict.ending == "completed"
-    assert verdict.faults, str(verdict)
-    verdict = await run(control, strict=False)
-    assert not verdict.faults, str(verdict)
+@pytest.mark.parametrize("name", FAULTY)
+def test_a_fault_of_the_default_rules_is_found(on_release, name):
+    (ending, found, _), (_, in_control, _) = on_release[name]
+    assert ending == "completed"
+    assert found
+    assert not in_control
 
 
 @pytest.mark.parametrize("module", ["judge", "reference", "context", "ledger", "library"])
@@ -130,7 +160,7 @@ PLANTED = {
 @pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTED)
 async def test_a_planted_fault_is_found(plant):
-    verdict = await run(Case(ORDER, services={"slow": Service(seconds=1)}), strict=False)
+    verdict = await run(Case(ORDER, services={"slow": Service(seconds=1)}))
     assert (verdict.ending, verdict.faults) == ("completed", [])
     plant(verdict.ledger)
     assert PLANTED[plant] in [fault.kind for fault in await faults(verdict.ledger)]
@@ -138,7 +168,7 @@ async def test_a_planted_fault_is_found(plant):
 
 async def test_only_a_crash_excuses_a_step_that_ran_twice():
     case = Case(program('await ctx.step(ask, "a")'), crash_permille=400, seed=1)
-    verdict = await run(case, strict=False)
+    verdict = await run(case)
     assert len(verdict.ledger.of_type(Answer)) > 1
     assert not verdict.faults
     for execution in verdict.ledger.of_type(Execution):
@@ -149,20 +179,18 @@ async def test_only_a_crash_excuses_a_step_that_ran_twice():
 async def test_a_run_that_stops_without_a_change_has_a_fault():
     case, _ = KNOWN_FAULTS["an effect's key answers for another amount"]
     renamed = replace(case.old, source=case.old.source.replace('key="payout"', 'key="new"'))
-    verdict = await run(replace(case, new=renamed, may_stop=False), strict=False)
+    verdict = await run(replace(case, new=renamed, may_stop=False))
     assert [fault.kind for fault in verdict.faults] == ["needless_stop"]
 
 
 async def test_a_run_that_never_ends_has_a_fault():
-    verdict = await run(Case(program('await ctx.wait("never")')), strict=False)
+    verdict = await run(Case(program('await ctx.wait("never")')))
     assert [fault.kind for fault in verdict.faults] == ["stuck"]
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-async def test_shrinking_keeps_the_fault_and_drops_the_rest():
-    case, _ = KNOWN_FAULTS["a retry ships a refunded order"]
-    verdict = await shrink(await run(case, strict=False), strict=False)
-    assert verdict.faults
-    assert "'refund'" in verdict.case.old.source
-    assert "'card'" not in verdict.case.old.source
+def test_shrinking_keeps_the_fault_and_drops_the_rest(on_release):
+    ((_, found, source),) = on_release["shrunk"]
+    assert found
+    assert "'refund'" in source
+    assert "'card'" not in source

@@ -1,4 +1,4 @@
-"""No strict run is wrong, and none stops unless its code or settings have changed."""
+"""No run is wrong, and none stops unless its code or settings have changed."""
 
 import os
 import re

@@ -44,8 +44,8 @@ class Case:
 
 
 class Trial:
-    def __init__(self, case: Case, *, strict: bool) -> None:
-        self._case, self._options = case, {"strict": True} if strict else {}
+    def __init__(self, case: Case) -> None:
+        self._case = case
         self._world = World(case.services)
         self.ledger: Ledger = self._world.ledger
         self.stops: list[str] = []  # why tasks were parked or rejected
@@ -82,9 +82,8 @@ class Trial:
         await self._collect()
         return ending or "stuck"
 
-    def hand_over(self, *, strict: bool) -> None:
-        """Let the next worker have another setting, and continue even if the run was parked."""
-        self._options = {"strict": True} if strict else {}
+    def hand_over(self) -> None:
+        """Let the next worker continue even if the run was parked."""
         self._ending = None
 
     def __getstate__(self) -> dict[str, Any]:
@@ -101,7 +100,7 @@ class Trial:
             self._loop.call_soon_threadsafe(self._activity.set)
 
     def _deploy(self, release: Release) -> Any:
-        agent = Agent(**self._options)
+        agent = Agent()
         deployment = Deployment(self._world, release, agent, self._count_crashes, self._notify)
         self._deployments.append(deployment)
         self._workers = self._cluster.work(agent, slots=8, lease_ttl_ms=5_000)
