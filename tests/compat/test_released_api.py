@@ -21,6 +21,12 @@ from tests.compat import api_tool
 from tests.compat.api_tool import Record
 from tests.support.old_build import LAST_RELEASE
 
+# Every run is strict. The manual has never shown a `Handler`'s attributes.
+INTENDED = [
+    "agentnode.handler.registry:Handler: attributes lack strict",
+    "agentnode.hosting.agent:Agent: the default of strict was False, is True",
+]
+
 
 def released(suffix: str = "") -> Record:
     file = Path(__file__).with_name("api") / f"{LAST_RELEASE}{suffix}.json"
@@ -34,7 +40,7 @@ def offered() -> Record:
 
 @pytest.mark.slow
 def test_everything_released_is_still_offered(offered: Record) -> None:
-    assert list(api_tool.breaks(released(), offered)) == []
+    assert list(api_tool.breaks(released(), offered)) == INTENDED
 
 
 def breaks_of(name: str, offered: Record) -> list[str]:
@@ -91,8 +97,17 @@ def test_defaults_that_the_record_lacks_are_unchanged() -> None:
     assert (DEFAULT_ENDPOINTS, DEFAULT_NODES, DEFAULT_BASE_PORT) == ("127.0.0.1:7400", 3, 7400)
 
 
+ran: list[str] = []
+
+
+def one() -> int:
+    ran.append("a")
+    return 1
+
+
 async def test_once_takes_name_and_act_as_keywords() -> None:
     registry = Registry()
+    ran.clear()
 
     async def three() -> int:
         return 3
@@ -100,9 +115,9 @@ async def test_once_takes_name_and_act_as_keywords() -> None:
     @registry.task()
     def blocking(payload: None, ctx: TaskContext) -> list[object]:
         return [
-            ctx.once(name="a", act=lambda: 1),
+            ctx.once(name="a", act=one),
             ctx.once("b", act=lambda: 2, repeatable=True),
-            ctx.once("a", lambda: "again"),
+            ctx.once("a", one),
             ctx.once(lambda name, act: name + act, name="x", act="y", key="c"),
         ]
 
@@ -115,7 +130,8 @@ async def test_once_takes_name_and_act_as_keywords() -> None:
         for kind, result in (("blocking", [1, 2, 1, "xy"]), ("awaiting", 3)):
             submitted = await cluster.client.tasks.submit("default", type=kind)
             (task,) = await cluster.client.tasks.wait([submitted.task_id])
-            assert json.loads(task.result) == result
+            assert json.loads(task.result or "null") == result, task.parked or task.last_error
+    assert ran == ["a"]
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,5 @@
-"""The guides and examples of the last release pass that release's tests on this build."""
+"""The guides and examples of the last release pass that release's tests on this build, or fail
+with an error that names the upgrade step."""
 
 from __future__ import annotations
 
@@ -8,6 +9,7 @@ import subprocess
 import sys
 import tomllib
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
@@ -49,6 +51,8 @@ LEFT_OUT = (
     # This expects the history of a simulator's seed, which may change.
     "tests/e2e/test_chaos_guide.py::test_a_seed_is_replayed_and_shrunk",
 )
+# Parts of the errors for `strict=False`, `on_change="rerun"` and stored data without a name.
+UPGRADE_STEPS = ("Remove the argument, and", "must name its stored data")
 
 
 @pytest.fixture(scope="module")
@@ -82,6 +86,8 @@ def test_its_other_tests_of_snippets_and_examples_pass(tree: Path, folder: str) 
 
 def run(tree: Path, tests: list[str]) -> None:
     options = ["-q", "--tb=short", "--show-capture=no", "-pno:cacheprovider", "-mnot long"]
+    report = tree / "report.xml"
+    options += [f"--junitxml={report}", "--continue-on-collection-errors"]
     # Today's libraries run the tests, so today's list of their warnings applies.
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["pytest"]
     options += [f"-W{one}" for one in settings["ini_options"]["filterwarnings"]]
@@ -93,4 +99,17 @@ def run(tree: Path, tests: list[str]) -> None:
         text=True,
         check=False,
     )
-    assert ended.returncode == 0, ended.stdout[-8_000:] + ended.stderr[-2_000:]
+    assert ended.returncode in (0, 1), ended.stdout[-8_000:] + ended.stderr[-2_000:]
+    cases = list(ElementTree.parse(report).iter("testcase"))
+    failed = {
+        f"{case.get('classname')}::{case.get('name')}": problem.text or ""
+        for case in cases
+        for problem in (*case.iter("failure"), *case.iter("error"))
+    }
+    assert len(failed) < len(cases) / 2, ended.stdout[-8_000:]
+    unexplained = [
+        f"{name}\n{text[-2_000:]}"
+        for name, text in failed.items()
+        if not any(one in text for one in UPGRADE_STEPS)
+    ]
+    assert not unexplained, "\n\n".join(unexplained)

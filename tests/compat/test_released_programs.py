@@ -1,4 +1,5 @@
-"""Unchanged programs end no worse than they did on the last release.
+"""Unchanged programs end no worse than they did on the last release, or stop with an error that
+names the remedy.
 
 The programs are in `released_programs/programs/`. To investigate a failure, and to update the
 record after adding or editing a program:
@@ -17,7 +18,14 @@ from typing import Any
 import pytest
 
 from agentnode import Context, PermanentError
-from tests.compat.released_programs.comparison import read_record, regressions, run_on, summarize
+from tests.compat.released_programs.comparison import (
+    BREAKS,
+    breaks_of,
+    read_record,
+    regressions,
+    run_on,
+    summarize,
+)
 from tests.compat.released_programs.program import PROGRAMS
 from tests.compat.released_programs.runner import QUICK_STRIDE, Outcome, crash_names, run_program
 from tests.support.old_build import Build
@@ -31,7 +39,7 @@ def names_in(topic: str) -> list[str]:
 
 
 async def regressions_of(name: str, stride: int = 1) -> list[str]:
-    found = regressions(await run_program(name, stride), RECORD[name])
+    found = regressions(await run_program(name, stride), RECORD[name], breaks_of(name))
     return [f"{name}, {line}" for line in found]
 
 
@@ -59,7 +67,7 @@ def test_the_record_matches_the_release(old: Build, topic: str) -> None:
 
 
 def test_the_record_lists_every_program() -> None:
-    assert RECORD.keys() == PROGRAMS.keys()
+    assert RECORD.keys() == PROGRAMS.keys() >= {name for names in BREAKS.values() for name in names}
 
 
 @pytest.mark.parametrize(
@@ -78,6 +86,23 @@ def test_only_a_worse_verdict_is_a_regression(verdict: Any, regressed: list[str]
     }
     now = dict.fromkeys([*before, "a new crash point"], Outcome(verdict))
     assert [line.partition(":")[0] for line in regressions(now, summarize(before))] == regressed
+
+
+@pytest.mark.parametrize(
+    ("outcome", "words", "is_regression"),
+    [
+        (Outcome("stopped", errors="ReplayError: give it a key"), "give it a key", False),
+        (Outcome("stopped", errors="ReplayError: give it a key"), "is final", True),
+        (Outcome("stopped", errors="KeyError"), "give it a key", True),
+        (Outcome("wrong", errors="ReplayError: give it a key"), "give it a key", True),
+        (Outcome("wrong", "unexpected in the ledger: ['ask a']"), "runs twice", False),
+        (Outcome("wrong", "unexpected in the ledger: ['ask a', 'ask a']"), "runs twice", True),
+    ],
+)
+def test_a_break_excuses_only_its_own_symptom(
+    outcome: Outcome, words: str, is_regression: bool
+) -> None:
+    assert bool(regressions({"none": outcome}, {"none": "right"}, [words])) == is_regression
 
 
 def test_a_ledger_may_repeat_only_what_is_harmless_or_was_lost() -> None:
@@ -113,17 +138,17 @@ def never_replays(method: Method) -> Method:
 
 def repeats_in_retries(method: Method) -> Method:
     return lambda ctx, *args, key, **kwargs: method(
-        ctx, *args, key=f"{key}-{ctx.attempt}", **kwargs
+        ctx, *args, key=f"{key}-{ctx._attempt}", **kwargs
     )
 
 
 def repeats_after_crashes(method: Method) -> Method:
-    return lambda ctx, *args: method(ctx, *args, key=f"{args}-{ctx.attempt}")
+    return lambda ctx, *args: method(ctx, *args, key=f"{args}-{ctx._attempt}")
 
 
 def stops_in_retries(method: Method) -> Method:
     def call(ctx: Context, *args: Any, **kwargs: Any) -> Any:
-        if ctx.attempt > 1:
+        if ctx._attempt > 1:
             raise PermanentError("the replay differs from the journal")
         return method(ctx, *args, **kwargs)
 
@@ -142,10 +167,10 @@ def returns_another_value(method: Method) -> Method:
     ("method", "plant", "name", "symptom"),
     [
         ("step", never_replays, "same_step_twice_without_key", "none: "),
-        ("once", repeats_in_retries, "time_in_effect", "outage 2: "),
+        ("once", repeats_in_retries, "key_removes_duplicates", "outage 2: "),
         ("send", repeats_after_crashes, "receive_loop", "crash before result of receive_loop: "),
-        ("step", stops_in_retries, "cleanup_in_finally", "now stopped"),
-        ("wait", returns_another_value, "time_in_send_with_key", "the result is 'not yes'"),
+        ("step", stops_in_retries, "same_step_twice_without_key", "now stopped"),
+        ("wait", returns_another_value, "step_sends_idempotency_key", "the result is 'not yes'"),
     ],
 )
 async def test_a_planted_break_is_caught(

@@ -65,7 +65,7 @@ def _compare(names: list[str], stride: int, verbose: bool) -> int:
     record, runs, regressed = comparison.read_record(), 0, 0
     for name in names:
         outcomes = run_quietly(name, stride)
-        found = comparison.regressions(outcomes, record[name])
+        found = comparison.regressions(outcomes, record[name], comparison.breaks_of(name))
         runs, regressed = runs + len(outcomes), regressed + bool(found)
         if verbose:
             _print_outcomes(name, outcomes)

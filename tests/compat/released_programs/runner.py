@@ -39,16 +39,21 @@ _VOLATILE = re.compile(
 
 
 class Outcome(NamedTuple):
-    """How a run ended. A run that has `stopped` has no result, but has done nothing wrong."""
+    """How a run ended. A run that has `stopped` has no result, but has done nothing wrong.
+    `errors` has the last error or the reason for parking of each task that has not completed."""
 
     verdict: Literal["right", "stopped", "wrong"]
     detail: str = ""
+    errors: str = ""
 
 
 async def run_program(name: str, stride: int = 1) -> dict[str, Outcome]:
-    """Return a program's outcome without a fault, and under every `stride`th fault."""
+    """Return a program's outcome without a fault, and under every `stride`th fault. A program that
+    is rejected on its first execution gets no faults."""
     program = PROGRAMS[name]
     outcomes = {"none": await _run(program)}
+    if outcomes["none"].errors.startswith("ReplayError"):
+        return outcomes
     faults: list[tuple[str, dict[str, Any]]] = [
         *([("early signals", {"early_signals": True})] if program.signals else []),
         *((f"outage {n}", {"outage_at": n}) for n in range(1, world.requests + 1)),
@@ -109,7 +114,9 @@ async def _judge(
     if info.state.name != "COMPLETED":
         explanation = await cluster.client.tasks.explain(handle.task_id)
         problems.append(f"{info.state.name}: {explanation.summary}")
-        return Outcome("wrong" if extra else "stopped", "; ".join(problems))
+        left = [one for one in await cluster.client.tasks.list() if one.state.name != "COMPLETED"]
+        errors = "\n".join(one.parked or one.last_error for one in left)
+        return Outcome("wrong" if extra else "stopped", "; ".join(problems), errors)
     if missing:
         problems.append(f"missing from the ledger: {missing}")
     if not program.accepts(result := await handle.result(), ledger):

@@ -96,6 +96,7 @@ async def desk(ctx: Context) -> None:
     result=["re: a", "re: b"],
     ledger=["ask a", "ask b", "board active = *"],
     repeated=["log"],
+    optional=['desk/ann <- "b"'],  # a parked agent leaves the request in its mailbox
 )
 async def mailbox_agent_with_time_and_token(ctx: Context) -> list[str]:
     first = await ctx.request("desk/ann", "a", timeout_ms=minutes(5))

@@ -282,7 +282,7 @@ async def time_and_token_inside_step(ctx: Context) -> str:
     return await ctx.wait("go")
 
 
-@program(result="yes", ledger=["ask a", "ask b"], repeated=['log <- "*"'], signals=GO)
+@program(result="yes", ledger=["ask b"], optional=["ask a"], repeated=['log <- "*"'], signals=GO)
 async def retried_step_takes_other_path(ctx: Context) -> str:
     async def research() -> None:
         prompt = "a" if first_time("plan") else "b"
