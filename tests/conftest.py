@@ -15,6 +15,7 @@ from hypothesis import Phase, settings
 
 from coord.common.terminal.interrupts import take_interrupts
 from coord.node.runtime.gc import building
+from tests.compat.in_flight_names import name_stored_data
 
 pytest.register_assert_rewrite("tests.support")  # asserts there say what they compared, too
 for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE", "COORD_DIR"):
@@ -23,6 +24,7 @@ for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE", "COORD_D
 os.environ["PYDANTIC_DISABLE_PLUGINS"] = "__all__"
 gc.set_threshold(20_000)  # the default of 700 costs the suite several percent of its time
 take_interrupts()  # also when the suite is a background job; its children inherit it
+name_stored_data()
 
 _PROCESS_STATE = (
     ("coord.security.credentials", "_inherited"),

@@ -325,6 +325,7 @@ def run_in(commit: str, python: str, folder: Path, module: str, *calls: str) -> 
     install_in(build)
     for call in calls:
         script = (
+            "from tests.compat.in_flight_names import name_stored_data; name_stored_data()\n"
             f"import agentnode, coord, pathlib; from tests.compat.{module} import *\n"
             f"assert all(one.__file__.startswith({str(folder)!r}) for one in (agentnode, coord))\n"
             f"asyncio.run({call}(pathlib.Path({str(out)!r})))"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -12,7 +11,6 @@ from sqlalchemy import Engine, text
 from coord.client import Client, TaskHandle
 from tests.compat import in_flight_level10 as app
 from tests.compat.in_flight import ON_DISK, paid, until, working
-from tests.compat.in_flight_level9 import is_parked
 from tests.compat.test_released_data import (
     Facts,
     check_rollback,
@@ -20,9 +18,18 @@ from tests.compat.test_released_data import (
     upgraded,
     upgrades_from,
 )
-from tests.compat.test_released_level9_data import Connect, result_of
+from tests.compat.test_released_level9_data import Connect, keep_again, parked_reason, result_of
+from tests.compat.test_released_replay_data import REMEDY
 from tests.support.chat import Site
 from tests.support.model_api import USAGE
+
+# The runs whose programs break a strict rule, with a part of the reason for which each is parked.
+PARKED = {
+    "count": "uses a checkpoint outside a step",
+    # The calls of these two depend on a global variable, which has changed since the recording.
+    "reserve": "step 'book'",
+    "ship": "step 'child build'",
+}
 
 
 async def resumed(client: Client, task_id: str) -> object:
@@ -34,10 +41,12 @@ async def finish_replays(client: Client, facts: Facts) -> None:
     drawn = await resumed(client, facts["draw"])
     assert [one.json() for one in (await client.topics.read("mailbox/drawn")).messages] == [drawn]
     assert await resumed(client, facts["file_ticket"]) == [True, "ff00", ["note"]]
-    assert await resumed(client, facts["ship"]) == "shipped"
-    await client.tasks.signal(facts["reserve"], "continue")
-    await until(partial(is_parked, client, facts["reserve"]))
-    assert await resumed(client, facts["count"]) == 3
+    for name, words in PARKED.items():
+        journal = await client.journal.read(facts[name])
+        await client.tasks.signal(facts[name], "continue")
+        assert words in (reason := await parked_reason(client, facts[name]))
+        assert REMEDY in reason
+        assert (await client.journal.read(facts[name]))[: len(journal)] == journal
 
 
 async def finish_retries(client: Client, facts: Facts) -> None:
@@ -113,13 +122,10 @@ async def finish_undeclared_tasks(client: Client, connect: Connect, facts: Facts
         await go.tasks.complete(foreign, b"")
 
 
-async def finish_kept_run(client: Client, task_id: str, release: str) -> None:
-    """The operator's decision applies to one file or its bytecode. Both differ from 0.5.0's."""
+async def finish_kept_run(client: Client, task_id: str) -> None:
     async with working(client, app.edited):
         await client.tasks.signal(task_id, "continue")
-        if release == "0.5.0":
-            await until(partial(is_parked, client, task_id))
-            await client.tasks.resolve(task_id, keep=True)
+        await keep_again(client, task_id)
         assert await result_of(client, task_id) == "brief"
 
 
@@ -157,8 +163,8 @@ async def test_the_work_finishes(
                 await finish_chat(client)
         await finish_notifications(client, facts)
         await finish_undeclared_tasks(client, connect, facts)
-        await finish_kept_run(client, facts["foreseen"], release)
+        await finish_kept_run(client, facts["foreseen"])
         await finish_readers_of_deleted_results(client)
-        assert Counter(paid) == {"page 2": 1, "good": 2, "model": 1}
+        assert Counter(paid) == {"good": 2, "model": 1}
     if rolls_back:
         await check_rollback(request, tmp_path)

@@ -29,6 +29,17 @@ async def result_of(client: Client, task_id: str) -> Any:
     return json.loads(task.result)
 
 
+async def parked_reason(client: Client, task_id: str) -> str:
+    await until(partial(app.is_parked, client, task_id))
+    return (await client.tasks.get(task_id)).parked
+
+
+async def keep_again(client: Client, task_id: str) -> None:
+    """A decision that a worker of the default rules has not applied yet must be repeated."""
+    assert "step 'pay' has other data" in await parked_reason(client, task_id)
+    await client.tasks.resolve(task_id, keep=True)
+
+
 async def check_records(client: Client, facts: Facts) -> None:
     entries = await client.journal.read(facts["undecided"])
     inputs = [StepInputs(entries).of(one.number) for one in entries]
@@ -113,15 +124,15 @@ async def finish_edited_runs(client: Client, connect: Connect, facts: Facts) -> 
     for name in ("parked", "also_parked", "kept", "continued", "rerun"):
         await client.tasks.signal(facts[name], "published")
     async with working(client, app.edited):
+        for name in ("parked", "kept"):
+            await keep_again(client, facts[name])
         for name in ("parked", "kept", "continued"):
             assert await result_of(client, facts[name]) == "brief"
         assert await result_of(client, facts["rerun"]) == "generous"
         await until(partial(app.is_parked, client, facts["also_parked"]))
     async with connect(facts["admin"]) as rollback, working(rollback, app.original):
         assert await result_of(client, facts["also_parked"]) == "brief"
-    # Release 0.5.0 recorded only the handler's file and bytecode. Both versions are in one file, so
-    # on another Python they count as unedited, and `also_parked` tries the new step first.
-    assert paid == ["generous"] * (2 if facts["level"] == 10 else 1)
+    assert paid == ["generous"]
 
 
 @upgrades_from("0.4.0")

@@ -107,12 +107,11 @@ async def transactions_costs_and_events(client: Client, facts: Facts, folder: Pa
             await level10.finish_chat(client)
     await level10.finish_notifications(client, facts)
     await level10.finish_undeclared_tasks(client, connect, facts)
-    async with working(client, level10.app.edited):
-        assert await level10.resumed(client, facts["foreseen"]) == "brief"
+    await level10.finish_kept_run(client, facts["foreseen"])
     async with asyncio.timeout(180):  # its owner is purged after 100 s
         while await client.kv.get("scratch/note"):  # noqa: ASYNC110 - it is in the cluster
             await asyncio.sleep(0.5)
-    assert Counter(paid) == {"page 2": 1, "good": 2, "model": 1}
+    assert Counter(paid) == {"good": 2, "model": 1}
 
 
 async def locks_workspaces_and_budgets(client: Client, facts: Facts) -> Halves:

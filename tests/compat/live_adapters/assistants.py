@@ -196,7 +196,9 @@ openai_clerk = agents.Agent(
 )
 
 
-@chat_task(agent, user_approvals=["buy"], labels={"tenant": "ada"})
+@chat_task(
+    agent, conversations="assistants/converse", user_approvals=["buy"], labels={"tenant": "ada"}
+)
 async def converse(ctx: Context, turn: Turn) -> None:
     name = turn.messages[0]["content"]
     match Run.named(name).framework:
