@@ -72,8 +72,8 @@ def breaks_of(name: str) -> list[str]:
 
 
 def regressions(outcomes: Outcomes, summary: Summary, breaks: Sequence[str] = ()) -> list[str]:
-    """Describe each fault under which a program ends worse than it did on the release. For `breaks`,
-    see `breaks_of`."""
+    """Describe each fault under which a program ends worse than it did on the release. For
+    `breaks`, see `breaks_of`."""
     rank = _FROM_BEST_TO_WORST.index
     return [
         f"{fault}: {before} on the release, now {outcome.verdict}: {outcome.detail}"
