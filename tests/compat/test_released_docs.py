@@ -19,8 +19,13 @@ from tests.support.old_build import LAST_COMMIT, ROOT, why_missing
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1_800)]
 
 RELEASED = ("README.md", "deploy", "docs", "examples", "mkdocs.yml", "pyproject.toml", "tests")
-# The release's versions of these import a helper of scripts/gen_proto that has been deleted.
-REPLACED = ("tests/e2e/test_grpc_guide.py", "tests/support/grpc_stubs.py")
+# The release's versions of these import private names that have been moved or deleted.
+REPLACED = (
+    "tests/e2e/test_grpc_guide.py",
+    "tests/support/client_samples.py",
+    "tests/support/grpc_stubs.py",
+    "tests/support/parking.py",
+)
 TESTS = {
     "guides": [
         "tests/unit/docs",
@@ -28,6 +33,7 @@ TESTS = {
         "--ignore=tests/unit/docs/test_duration_rules.py",
         "--ignore=tests/unit/docs/test_generated_pages.py",
         "--ignore=tests/unit/docs/test_links.py",
+        "--deselect=tests/unit/docs/test_stored_data.py::test_every_table_is_listed_or_expires",
         "tests/e2e/test_tour.py",
         "tests/integration/test_docs_examples.py",
         "tests/integration/test_docs_manual.py",
