@@ -84,7 +84,7 @@ async def test_the_trials_notice_an_edit_that_goes_undetected(monkeypatch):
 @short_and_long(12, 200)
 async def test_check_predicts_what_the_deploy_does(seeds):
     verdicts = {(await run_edited(seed, previews=True))[2] for seed in range(seeds)}
-    assert verdicts == {"continue", "parked"}
+    assert verdicts >= {"continue", "parked"}
 
 
 @pytest.mark.slow

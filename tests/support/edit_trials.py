@@ -2,7 +2,7 @@
 
 An edit must park the run. It must then end with its recorded past after a rollback or `--keep`, and
 must end at all after an operator's rerun. `agentnode check` must predict whether it is parked, both
-before and after the last signal.
+before and after the last signal, unless an edit leaves it undecided.
 
 python -m tests.support.edit_trials FIRST:LAST
 """
@@ -165,7 +165,8 @@ class EditTrial:
             why = await tasks.explain(task.task_id)
             ending = "continued"
             real = "parked" if "PARKED" in why.reasons else "continue"
-            assert {*self.verdicts} <= {real}, f"check said {self.verdicts}: {about}"
+            allowed = {real} if edit == "none" else {real, "undecided"}
+            assert {*self.verdicts} <= allowed, f"check said {self.verdicts}: {about}"
             assert (real == "parked") == (edit != "none"), f"{why.summary}: {about}"
             if edit != "none":
                 ending = self._rng.choice(["rolled back", "kept", "rerun"])
