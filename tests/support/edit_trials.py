@@ -170,6 +170,10 @@ class EditTrial:
             assert (real == "parked") == (edit != "none"), f"{why.summary}: {about}"
             if edit != "none":
                 ending = self._rng.choice(["rolled back", "kept", "rerun"])
+            # A timeout around the edited step can fire before the replay finds the difference. The
+            # reason then advises a rollback.
+            if "replays have not reached" in why.summary:
+                ending = "rolled back"
             if ending == "kept":
                 await tasks.resolve(task.task_id, keep=True)
             elif ending == "rerun":
