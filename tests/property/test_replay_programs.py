@@ -93,6 +93,10 @@ async def test_a_replay_separates_removed_steps_from_those_that_outlived_a_failu
     await run_edited(seed, previews=True)
 
 
+async def test_a_run_is_parked_although_its_task_group_has_errors():
+    assert (await run_edited(188, previews=True))[1] != "continued"
+
+
 async def test_the_trials_notice_a_check_that_promises_too_much(monkeypatch):
     monkeypatch.setattr("agentnode.offline.preview._judged", lambda _: Preview("continue"))
     with pytest.raises(AssertionError, match=r"check said \['continue'"):
