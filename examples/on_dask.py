@@ -11,7 +11,7 @@ import time
 from agentnode import Agent
 
 TASKS = 1_000
-agent = Agent(queue="reviews", strict=True)
+agent = Agent(queue="reviews")
 
 
 @agent.task()

@@ -12,7 +12,7 @@ from agentnode import Agent
 from examples.frameworks.shop import price
 from examples.frameworks.steps import as_step
 
-agent = Agent(strict=True)
+agent = Agent()
 
 
 async def model_step(call: Any, proceed: Any) -> AsyncIterator[ModelStopReason]:

@@ -30,7 +30,7 @@ from coord.integrations.sql import transaction
 from examples.support import books, mail, model, shop
 from examples.support.model import Message
 
-agent = Agent(queue="support", strict=True, record_inputs=True, events_topic="support-events")
+agent = Agent(queue="support", record_inputs=True, events_topic="support-events")
 
 TONE = "Answer briefly."
 APPROVAL_LIMIT = 20  # dollars; a larger refund needs a manager

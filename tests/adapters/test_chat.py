@@ -35,7 +35,7 @@ async def site(cluster):
 
 def serve(cluster, handler, agent=None, **options):
     agent = agent or Agent()
-    found = Site(chat_task(agent, **options)(handler))
+    found = Site(chat_task(agent, **{"conversations": "shop", **options})(handler))
     found.workers = cluster.work(agent)
     return found
 
@@ -129,8 +129,7 @@ async def test_stop_keeps_the_answer_so_far(cluster, site):
     assert (await site.say("history")).shown == [history]
 
 
-@pytest.mark.parametrize("strict", [False, True])
-async def test_a_dead_turn_hides_its_error_and_can_be_retried(cluster, strict):
+async def test_a_dead_turn_hides_its_error_and_can_be_retried(cluster):
     errors = [PermanentError("secret detail")]
 
     async def reply(ctx, turn):
@@ -139,7 +138,7 @@ async def test_a_dead_turn_hides_its_error_and_can_be_retried(cluster, strict):
             raise errors.pop()
         return "Done."
 
-    site = serve(cluster, reply, Agent(strict=strict), conversations="shop")
+    site = serve(cluster, reply)
     call = await site.say("a")
     assert (call.shown, call.events[-1]["type"]) == (["One moment. "], "error")
     assert "secret" not in call.text
@@ -327,7 +326,7 @@ async def test_a_turn_replays_offline(cluster, site, tmp_path):
     await Shell(cluster.client.endpoints).run(f"coord task export {task_id} --out {path}")
     await replay(chat_shop.agent, path)
 
-    @chat_task(edited := Agent(), name="shop")
+    @chat_task(edited := Agent(), conversations="shop", name="shop")
     async def reply(ctx, turn):
         await speak(ctx, "Wait.")
 

@@ -7,7 +7,6 @@ import pytest
 
 from tests.compat.test_released_replay_data import check_runs_finish
 from tests.support.extras import needs_extra
-from tests.support.reader import through_reader
 
 needs_extra("a2a", "deepagents-tests", "langgraph", "mcp", "model-tests", "openai-agents")
 
@@ -18,15 +17,3 @@ needs_extra("a2a", "deepagents-tests", "langgraph", "mcp", "model-tests", "opena
 )
 async def test_the_runs_finish_as_on_the_release(tmp_path: Path, python: str) -> None:
     await check_runs_finish(tmp_path, python, "adapters")
-
-
-@pytest.mark.parametrize(
-    "python",
-    [pytest.param("3.11", marks=pytest.mark.slow), pytest.param("3.15", marks=pytest.mark.long)],
-)
-async def test_the_reader_parks_none_of_them(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, python: str
-) -> None:
-    parked = through_reader(monkeypatch)
-    await check_runs_finish(tmp_path, python, "adapters")
-    assert not parked

@@ -110,7 +110,7 @@ async def test_a_step_for_each_turn_keeps_the_conversation(provider, cluster):
 
 async def replayed_answers(cluster, monkeypatch, recipe, tool):
     """Run a recipe with another tool, and replay it after a wait."""
-    module, agent = import_module(f"examples.frameworks.{recipe}"), Agent(strict=True)
+    module, agent = import_module(f"examples.frameworks.{recipe}"), Agent()
     monkeypatch.setattr(module, "price", tool)
 
     @agent.task()
@@ -185,7 +185,7 @@ def agent_framework_session():
     ],
 )
 async def test_an_agent_that_is_given_to_a_step_is_reported(provider, cluster, build, name):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def ask(send, options) -> None:
         await send("hello", **options)

@@ -38,7 +38,7 @@ async def say(ctx: Context, text: str) -> None:
     await speak(ctx, text)
 
 
-@chat_task(agent, user_approvals=["buy"], max_attempts=20)
+@chat_task(agent, conversations="shop", user_approvals=["buy"], max_attempts=20)
 async def shop(ctx: Context, turn: Turn) -> str | None:
     if turn.text == "history":
         return "|".join(one["content"] for one in turn.messages)

@@ -34,7 +34,7 @@ async def assistant(ctx: Context, messages: tuple[str, ...] = ()) -> None:
     ctx.restart((*messages, message.value, reply))
 
 
-@chat_task(agent)
+@chat_task(agent, conversations="answer")
 async def answer(ctx: Context, turn: Turn) -> str:
     return await ctx.step(model, [one["content"] for one in turn.messages])
 

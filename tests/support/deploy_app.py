@@ -14,7 +14,7 @@ from pathlib import Path
 
 from agentnode import Agent, Context, TaskContext
 
-agent = Agent(strict=True)
+agent = Agent()
 pool = ThreadPoolExecutor(20)
 
 SCRIPT = """cd {folder}; exec 9>> flock; flock -n 9 || echo overlap >> ledger

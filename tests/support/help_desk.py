@@ -99,7 +99,13 @@ class Desk:
                 own = {"session": CoordSession(turn.conversation)}
             return await turn.run(self.assistant, **own, **options)
 
-        @chat_task(agent, user_approvals=["buy", "interrupt"], history=history, retry=Retry(2))
+        @chat_task(
+            agent,
+            conversations="reply",
+            user_approvals=["buy", "interrupt"],
+            history=history,
+            retry=Retry(2),
+        )
         async def reply(ctx, turn):
             try:
                 await (run(ctx, turn, answer) if run else answer(ctx, turn))

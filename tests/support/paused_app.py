@@ -9,7 +9,7 @@ from langgraph.graph import END, START, StateGraph
 from agentnode import Agent, Context
 from coord.integrations.langgraph import run_graph
 
-agent = Agent(queue="paused", strict=True)
+agent = Agent(queue="paused")
 
 
 class State(TypedDict):

@@ -72,9 +72,9 @@ class Provider:
         raise self._library.ReadError("Connection reset")
 
 
-async def start(cluster: Any, handler: Any, *, strict: bool = True, **options: Any) -> Any:
+async def start(cluster: Any, handler: Any, **options: Any) -> Any:
     """Run a handler as the only task of a new agent, and return its handle."""
-    agent = Agent(strict=strict)
+    agent = Agent()
     task = agent.task(name="work", **options)(handler)
     cluster.work(agent)
     return await task.submit()

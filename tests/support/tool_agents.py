@@ -71,7 +71,7 @@ async def openai(script, state, action, *, sequential=False, **options):
 
 def task_of(program, **options):
     """Return an agent and its strict task, whose last replay parks if the value differs."""
-    app = Agent(strict=True)
+    app = Agent()
 
     @app.task(**options)
     async def work(ctx: Context) -> str:

@@ -62,7 +62,7 @@ def declare(agent: Agent, released: asyncio.Condition):
     """Return a chat whose answer has its number in the conversation, and all questions so far."""
     counts = Counter()
 
-    @chat_task(agent, user_approvals=["buy"])
+    @chat_task(agent, conversations="reply", user_approvals=["buy"])
     async def reply(ctx: Context, turn: Turn) -> None:
         async def count(what: str = "calls") -> int:
             counts[turn.conversation, what] += 1

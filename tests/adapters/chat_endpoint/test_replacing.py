@@ -58,7 +58,7 @@ class Desk:
         async def submit() -> None:
             await child.submit("plain child")
 
-        @chat_task(agent, retry=Retry(1), user_approvals=["refund"])
+        @chat_task(agent, conversations="reply", retry=Retry(1), user_approvals=["refund"])
         async def reply(ctx, turn):
             self.ctx = ctx
             match how := turn.text.partition(",")[0]:
@@ -170,7 +170,7 @@ async def test_retry_continues_a_failed_turn(desk, text, broken, ran):
 
 async def test_retry_joins_a_parked_turn(cluster):
     def deploy(item):
-        @chat_task(agent := Agent(), user_approvals=["buy"])
+        @chat_task(agent := Agent(), conversations="reply", user_approvals=["buy"])
         async def reply(ctx, turn):
             await ctx.once(paid.append, "fee", key="pay")
             return await ctx.approve("buy", await ctx.step(lambda item: item.upper(), item))
@@ -327,7 +327,7 @@ async def test_the_roles_of_a_web_process_suffice():
     ],
 )
 async def test_returned_text_is_added_unless_it_was_emitted(cluster, emitted, returned, is_added):
-    @chat_task(agent := Agent())
+    @chat_task(agent := Agent(), conversations="reply")
     async def reply(ctx, turn):
         ctx.emit(emitted)
         return returned

@@ -25,7 +25,7 @@ def locate() -> str: ...
 async def site(cluster):
     agent, runs = Agent(), []
 
-    @chat_task(agent, user_approvals=["buy"])
+    @chat_task(agent, conversations="reply", user_approvals=["buy"])
     async def reply(ctx: Context, turn: Turn) -> str | None:
         runs.append(turn.text)
         if turn.text == "fail":

@@ -18,7 +18,7 @@ async def site(cluster):
     async def mail(text: str) -> None:
         runs.append(text)
 
-    @chat_task(agent, user_approvals=["buy"])
+    @chat_task(agent, conversations="reply", user_approvals=["buy"])
     async def reply(ctx: Context, turn: Turn) -> str:
         if turn.text == "buy":
             await ctx.approve("buy", "tea")

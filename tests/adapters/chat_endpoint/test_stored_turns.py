@@ -20,7 +20,7 @@ from tests.support.pages import Shell
 
 PNG = Upload("image/png", b"\x89PNG\r\n\x1a\n" + b"pixels", "a.png")
 PDF = Upload("application/pdf", b"%PDF-1.7", "b.pdf")
-TOPIC = "chat/default/reply/ada"
+TOPIC = "chat/reply/ada"
 
 
 class Chat:
@@ -37,7 +37,7 @@ class Chat:
             self.prompts.append([one["content"] for one in messages if one["role"] == "user"])
             return "ok"
 
-        @chat_task(agent, **options)
+        @chat_task(agent, conversations="reply", **options)
         async def reply(ctx, turn):
             if turn.text == "sum":
                 turn = await turn.summarize(summarize, keep=1)

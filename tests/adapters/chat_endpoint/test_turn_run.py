@@ -41,7 +41,7 @@ class Shop:
     def __init__(self, cluster, framework, user_approvals=("buy",)):
         self.prompts, self.bought = [], []
         self.client = openai_client(httpx2.MockTransport(self.complete))
-        agent, assistant = Agent(strict=True), getattr(self, framework)()
+        agent, assistant = Agent(), getattr(self, framework)()
 
         @chat_task(agent, conversations="shop", user_approvals=user_approvals)
         async def reply(ctx, turn):
@@ -182,7 +182,7 @@ async def test_a_graph_with_a_thread_and_a_plain_interrupt(cluster):
 
     agent, graph = Agent(), StateGraph(MessagesState).add_node(ask).add_edge(START, "ask").compile()
 
-    @chat_task(agent, user_approvals=["interrupt"])
+    @chat_task(agent, conversations="reply", user_approvals=["interrupt"])
     async def reply(ctx, turn):
         await turn.run(graph, thread_id=turn.conversation)
 

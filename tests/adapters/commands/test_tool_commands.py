@@ -88,12 +88,14 @@ async def test_the_next_worker_repeats_only_the_commands_that_ended_with_the_fir
 
 @pytest.mark.long
 @pytest.mark.gate
-@pytest.mark.parametrize("strict", [True, False], ids=["strict", "default"])
-async def test_the_commands_that_the_last_release_has_recorded_are_replayed(tools, strict):
+@pytest.mark.parametrize("options", ["strict=True", ""], ids=["strict", "default"])
+async def test_the_commands_that_the_last_release_has_recorded_are_replayed(tools, options):
     if reason := why_missing(LAST_COMMIT):
         pytest.skip(reason)
     base, current = tools.folder / "deploy_base.py", tools.env
-    base.write_text(base.read_text().replace("strict=True", f"strict={strict}"))
+    source = base.read_text()
+    assert source.count("Agent()") == 1
+    base.write_text(source.replace("Agent()", f"Agent({options})"))
     tools.env = current | extract(LAST_COMMIT, tools.folder / "old").variables
     async with tools.worker():
         ids = await suspend(tools, BACKENDS)

@@ -24,7 +24,7 @@ async def test_more_runs_than_anyio_has_threads_use_a_tool_concurrently():
 
     from coord.integrations.pydantic_ai import CoordDurability
 
-    agent = Agent(strict=True)
+    agent = Agent()
     model = pydantic_ai.Agent(TestModel(), name="a", tools=[meet], capabilities=[CoordDurability()])
 
     @agent.task()

@@ -201,7 +201,7 @@ async def test_a_parked_run_keeps_no_worker_and_the_next_deploy_continues_it(
     tmp_path: Path,
 ) -> None:
     agent, app = Agent(queue="q"), tmp_path / "app.py"
-    source = "from agentnode import Agent\nagent = Agent(queue='q', strict=True)\n@agent.task()\n"
+    source = "from agentnode import Agent\nagent = Agent(queue='q')\n@agent.task()\n"
 
     @agent.task()
     def echo(text: str) -> str:

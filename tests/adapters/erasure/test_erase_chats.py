@@ -29,7 +29,7 @@ TEXTS = "secret street", "private summary", b64encode(b"secret scan ").decode().
 agent = Agent(queue="erasure", record_inputs=True)
 
 
-@chat_task(agent, user_approvals=["buy"], labels={"user": "ada"})
+@chat_task(agent, conversations="reply", user_approvals=["buy"], labels={"user": "ada"})
 async def reply(ctx, turn):
     match turn.conversation.partition("-")[2].removesuffix("-2"):
         case "plain":
@@ -44,7 +44,7 @@ async def reply(ctx, turn):
     return None
 
 
-@chat_task(agent, user_approvals=["buy"])
+@chat_task(agent, conversations="reply_to_others", user_approvals=["buy"])
 async def reply_to_others(ctx, turn):
     await turn.run(ASSISTANTS["langgraph"])
 

@@ -69,7 +69,7 @@ async def write(ctx: Context, user: str, text: str, kind: str, name: str | None 
         await run_graph(ctx, graph, {"messages": [("user", text)]}, thread_id=name)
 
 
-@chat_task(agent, retry=Retry(1), retention_ms=60_000)
+@chat_task(agent, conversations="reply", retry=Retry(1), retention_ms=60_000)
 async def reply(ctx, turn):
     await turn.run(builder.compile(), thread_id=turn.conversation if "named" in turn.text else None)
 

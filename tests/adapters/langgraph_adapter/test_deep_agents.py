@@ -96,14 +96,13 @@ SCRIPTS = {
 }
 
 
-@pytest.mark.parametrize("strict", [True, False], ids=["strict", "default"])
 @pytest.mark.parametrize("sample", [1, pytest.param(None, marks=pytest.mark.long)])
 @pytest.mark.timeout(900)
-async def test_any_crash_leaves_the_result_of_an_undisturbed_run(disk, strict, sample):
+async def test_any_crash_leaves_the_result_of_an_undisturbed_run(disk, sample):
     answers = set()
 
     async def scenario(cluster):
-        fleet = Fleet(cluster, strict)
+        fleet = Fleet(cluster)
         handle = await fleet.start(handler(SCRIPTS, interrupt_on={"delete": True}), seconds=200)
         await handle.signal("resume", APPROVED)
         answer, files = await handle.result()

@@ -63,8 +63,8 @@ class Shop:
         graph = chain(**nodes, pay=self.pay)
         self.graph = chain(inner=graph) if self.is_nested else graph
 
-    async def start(self, **options):
-        self.agent = Agent(**options)
+    async def start(self):
+        self.agent = Agent()
 
         @self.agent.task()
         async def order(ctx: Context) -> list[str]:
@@ -133,14 +133,12 @@ async def test_a_graph_that_ignores_an_answer_is_parked_until_a_rollback(shop, c
     assert await shop.result() == ["refund: False"]
 
 
-@pytest.mark.parametrize("options", [{}, {"on_change": "rerun"}])
-async def test_an_operator_or_the_agent_can_allow_that(shop, options):
+async def test_an_operator_can_allow_that(shop):
     shop.deploy(review=shop.asks("refund"))
-    await shop.start(**options)
+    await shop.start()
     shop.deploy(review=shop.asks())
     await shop.answer(True)
-    if not options:
-        await shop.cluster.client.tasks.resolve(shop.handle.task_id, keep=True)
+    await shop.cluster.client.tasks.resolve(shop.handle.task_id, keep=True)
     assert await shop.result() == []
 
 

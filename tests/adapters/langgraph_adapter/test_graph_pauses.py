@@ -109,8 +109,8 @@ def in_step():
     return chain(delegate, node("c")).compile()
 
 
-def application(graph, strict=True, **options):
-    agent = Agent(strict=strict)
+def application(graph, **options):
+    agent = Agent()
     started.clear()
 
     @agent.task(name="run", max_attempts=1, durable_output=True, retention_ms=10**8)
@@ -122,17 +122,14 @@ def application(graph, strict=True, **options):
 
 # LangGraph does not close the queued nodes of a cancelled graph.
 @pytest.mark.filterwarnings("ignore:coroutine 'arun_with_retry' was never awaited")
-@pytest.mark.parametrize("strict", [False, True])
 @pytest.mark.parametrize(
     ("shape", "finishes"),
     [(one, "a") for one in (sequence, caught, queued, functional)]
     + [(with_sibling, "ab"), (in_step, "ab")]
     + [pytest.param(in_thread, "a", marks=pytest.mark.long)],  # virtual time waits for threads
 )
-async def test_only_running_nodes_finish_and_another_worker_continues(
-    cluster, shape, finishes, strict
-):
-    agent, run = application(shape(), strict)
+async def test_only_running_nodes_finish_and_another_worker_continues(cluster, shape, finishes):
+    agent, run = application(shape())
     workers, handle = cluster.work(agent), await run.submit()
     await cluster.advance(1)
     await handle.pause()

@@ -366,7 +366,7 @@ async def test_equal_steps_in_nodes_are_reported(cluster: LocalCluster, has_key:
 
 
 async def test_middleware_surrounds_its_steps(cluster: LocalCluster) -> None:
-    app = Agent(middleware=[seen := Recorder()], strict=True)
+    app = Agent(middleware=[seen := Recorder()])
 
     @app.task()
     async def work(ctx: Context) -> None:

@@ -69,7 +69,7 @@ async def start(cluster: LocalCluster, model: Any, budget: LimitBudget | None = 
 
     nodes = [("first", node), ("second", node)]
     graph = StateGraph(MessagesState).add_sequence(nodes).add_edge(START, "first").compile()
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(retry=Retry(1))
     async def chat(ctx: Context) -> list[str]:

@@ -30,7 +30,7 @@ pytestmark = pytest.mark.slow
 
 PAGE = Page("guides/frameworks/mcp.md", "")
 READS = {"overview", "task_types", "search", "wait", "explain"}
-agent = Agent(strict=True)
+agent = Agent()
 
 
 async def question(text: str) -> str:

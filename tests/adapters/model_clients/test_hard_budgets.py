@@ -102,7 +102,7 @@ async def states(cluster, handles, seconds=60) -> Counter:
     ids=["capped", "streamed"],
 )
 async def test_100_concurrent_runs_overspend_by_at_most_one_request(options, limits):
-    agent, amount = Agent(strict=True), 20 * PRICE + 1
+    agent, amount = Agent(), 20 * PRICE + 1
 
     @agent.task(labels={"tenant": key("tenant")}, limits=limits, retention_ms=3_600_000)
     async def work(ctx: Context, tenant: str) -> None:
@@ -130,9 +130,8 @@ async def test_100_concurrent_runs_overspend_by_at_most_one_request(options, lim
         assert (await client.limits.get_key("tokens", "acme")).spent == 20 * PRICE
 
 
-@pytest.mark.parametrize("strict", [True, False])
-async def test_a_loop_waits_without_a_worker_and_without_polling(strict):
-    agent = Agent(strict=strict)
+async def test_a_loop_waits_without_a_worker_and_without_polling():
+    agent = Agent()
 
     @agent.task(retry=Retry(1))
     async def loop(ctx: Context) -> None:
@@ -162,7 +161,7 @@ async def test_a_loop_waits_without_a_worker_and_without_polling(strict):
 
 @pytest.mark.parametrize("where", ["step", "effect"])
 async def test_a_request_that_cannot_start_over_waits_in_place_and_lends_its_slot(where):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(limits={"tokens": 500})
     async def work(ctx: Context) -> None:
@@ -192,7 +191,7 @@ def ask_blocking(user: str) -> None:
 
 
 async def test_a_plain_handler_waits_too():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     def loop() -> None:
@@ -209,8 +208,8 @@ async def test_a_plain_handler_waits_too():
         assert provider.bills.total() == 2 * PRICE
 
 
-async def test_a_blocking_client_on_the_event_loop_stops_a_strict_run():
-    agent = Agent(strict=True)
+async def test_a_blocking_client_on_the_event_loop_stops_the_run():
+    agent = Agent()
 
     async def block() -> None:
         ask_blocking("acme")
@@ -229,7 +228,7 @@ async def test_a_blocking_client_on_the_event_loop_stops_a_strict_run():
 
 
 async def test_parallel_steps_suspend_once_the_last_has_to_wait():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def slow() -> None:
         await asyncio.sleep(20)
@@ -250,7 +249,7 @@ async def test_parallel_steps_suspend_once_the_last_has_to_wait():
 
 
 async def test_a_step_is_not_postponed_once_its_other_request_is_billed():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def both() -> None:
         await asyncio.gather(ask("a"), ask("b"))
@@ -270,7 +269,7 @@ async def test_a_step_is_not_postponed_once_its_other_request_is_billed():
 
 
 async def test_a_postponed_step_sends_none_of_its_other_requests():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def slow() -> None:
         await asyncio.sleep(20)
@@ -298,7 +297,7 @@ async def test_a_postponed_step_sends_none_of_its_other_requests():
 
 
 async def test_a_task_group_in_a_step_waits_without_polling():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def both() -> None:
         async with asyncio.TaskGroup() as group:
@@ -327,7 +326,7 @@ async def test_a_task_group_in_a_step_waits_without_polling():
 
 @pytest.mark.parametrize("seconds", [1, 20])
 async def test_a_run_that_has_given_up_its_request_does_not_wait_for_the_budget(seconds):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def work(ctx: Context) -> None:
@@ -344,7 +343,7 @@ async def test_a_run_that_has_given_up_its_request_does_not_wait_for_the_budget(
 
 
 async def test_a_stream_that_is_left_unread_does_not_block_the_next_request():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def peek() -> None:
         for user in "ab":
@@ -365,7 +364,7 @@ async def test_a_stream_that_is_left_unread_does_not_block_the_next_request():
 
 
 async def test_an_unlisted_endpoint_waits_once_it_has_reported_usage():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def rerank(number: int) -> None:
         await provider.llm.post("/rerank", body=question("acme"), cast_to=object)
@@ -386,7 +385,7 @@ async def test_an_unlisted_endpoint_waits_once_it_has_reported_usage():
 
 @pytest.mark.parametrize(("by", "seconds"), [("", 1), ("", 2.8), ("", 60), ("tenant", 60)])
 async def test_removing_hard_releases_a_waiting_run(by, seconds):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def work(ctx: Context) -> None:
@@ -410,7 +409,7 @@ async def test_removing_hard_releases_a_waiting_run(by, seconds):
 
 
 async def test_a_lost_worker_is_not_charged_the_reservation():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def work(ctx: Context) -> None:
@@ -432,9 +431,8 @@ async def test_a_lost_worker_is_not_charged_the_reservation():
         assert PRICE < used.spent < PRICE + 1_000  # the estimate of the interrupted request
 
 
-@pytest.mark.parametrize(("strict", "charged"), [(True, 0), (False, 2 * 700)])
-async def test_a_strict_attempt_that_fails_before_any_request_costs_nothing(strict, charged):
-    agent = Agent(strict=strict)
+async def test_an_attempt_that_fails_before_any_request_costs_nothing():
+    agent = Agent()
 
     @agent.task(limits={"tokens": 700, "emails": 1}, retry=Retry(2))
     async def work() -> None:
@@ -447,15 +445,12 @@ async def test_a_strict_attempt_that_fails_before_any_request_costs_nothing(stri
         cluster.work(agent)
         with pytest.raises(TaskFailedError):
             await (await work.submit()).result()
-        assert {one.name: one.spent for one in await limits.list()} == {
-            "tokens": charged,
-            "emails": 2,
-        }
+        assert {one.name: one.spent for one in await limits.list()} == {"tokens": 0, "emails": 2}
 
 
 @pytest.mark.parametrize("delay_s", [0, 10], ids=["earlier", "later"])
 async def test_a_timer_fires_while_a_request_waits(cluster, delay_s):
-    agent, fired = Agent(strict=True), []
+    agent, fired = Agent(), []
 
     @agent.task(limits={"tokens": 1})
     async def work(ctx: Context) -> None:
@@ -478,7 +473,7 @@ async def test_a_timer_fires_while_a_request_waits(cluster, delay_s):
 
 
 async def test_a_timer_does_not_make_the_wait_use_up_an_attempt(cluster):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(attempt_timeout_ms=20_000, max_attempts=1)
     async def work(ctx: Context) -> None:

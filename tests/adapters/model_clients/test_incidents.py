@@ -1,4 +1,4 @@
-"""A strict task without a retry policy outlasts server errors that its handler does not answer."""
+"""A task without a retry policy outlasts server errors that its handler does not answer."""
 
 from __future__ import annotations
 
@@ -109,18 +109,17 @@ async def test_a_lasting_error_kills_the_task_and_a_retry_waits_again(cluster):
 
 
 @pytest.mark.parametrize(
-    ("action", "strict", "declared", "submitted"),
+    ("action", "declared", "submitted"),
     [
-        (500, False, {}, {}),
-        (500, True, {"retry": Retry(3)}, {}),
-        (500, True, {}, {"retry": Retry(backoff_initial_ms=10)}),
-        (500, True, {}, {"retry": Retry(backoff_max_ms=60_000)}),
-        (400, True, {}, {}),
-        ("timeout", True, {}, {}),
+        (500, {"retry": Retry(3)}, {}),
+        (500, {}, {"retry": Retry(backoff_initial_ms=10)}),
+        (500, {}, {"retry": Retry(backoff_max_ms=60_000)}),
+        (400, {}, {}),
+        ("timeout", {}, {}),
     ],
 )
-async def test_other_failures_use_attempts(cluster, action, strict, declared, submitted):
-    provider, agent = Provider(action), Agent(strict=strict)
+async def test_other_failures_use_attempts(cluster, action, declared, submitted):
+    provider, agent = Provider(action), Agent()
     task = agent.task(**declared)(asking(provider))
     cluster.work(agent)
     with pytest.raises(TaskFailedError):
@@ -133,7 +132,7 @@ async def test_other_failures_use_attempts(cluster, action, strict, declared, su
     "way", ["function", "name", "early", "child", "node", "schedule", "fork", "retry", "restart"]
 )
 async def test_a_policy_that_equals_the_defaults_counts(cluster, way, policy):
-    agent, tasks = Agent(strict=True), cluster.client.tasks
+    agent, tasks = Agent(), cluster.client.tasks
     ask = asking(provider := Provider(500))
 
     @agent.task(priority=1)

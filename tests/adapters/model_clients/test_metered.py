@@ -61,14 +61,8 @@ class Outcome:
     rejected: int
 
 
-async def run(
-    body: Callable[[Context], Awaitable[Any]],
-    attempts: int = 1,
-    *,
-    strict: bool = False,
-    **task: Any,
-) -> Outcome:
-    agent = Agent(strict=strict)
+async def run(body: Callable[[Context], Awaitable[Any]], attempts: int = 1, **task: Any) -> Outcome:
+    agent = Agent()
 
     @agent.task(limits={"tokens": ESTIMATE, "other": 1}, retry=Retry(attempts), **task)
     async def work(ctx: Context) -> Any:
@@ -255,7 +249,7 @@ async def test_charge_usage_counts_only_what_is_not_metered(budget: str | None, 
 
 
 @pytest.mark.parametrize("charges_again", [False, True])
-async def test_a_strict_run_counts_a_call_once(charges_again: bool) -> None:
+async def test_a_run_counts_a_call_once(charges_again: bool) -> None:
     llm = metered(Provider().openai(), "tokens")
 
     async def question() -> dict[str, Any]:
@@ -267,7 +261,7 @@ async def test_a_strict_run_counts_a_call_once(charges_again: bool) -> None:
             charge_usage(ctx, "tokens", usage)
         await ctx.sleep(60_000)
 
-    seen = await run(body, strict=True)
+    seen = await run(body)
     assert (seen.calls, seen.spent) == ([(100, 20)], 120)
     assert ("ReplayError: charge_usage" in str(seen.result)) == charges_again
 

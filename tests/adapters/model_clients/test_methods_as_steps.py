@@ -35,15 +35,15 @@ def method_of(provider, path):
 
 
 @pytest.mark.parametrize(
-    ("path", "arguments", "strict"),
+    ("path", "arguments"),
     [
-        ("gpt.chat.completions.create", CHAT, True),
-        ("sync_gpt.chat.completions.create", CHAT, False),
-        ("gpt.responses.create", {"model": GPT, "input": "Hi"}, True),
-        ("claude.messages.create", MESSAGE, True),
+        ("gpt.chat.completions.create", CHAT),
+        ("sync_gpt.chat.completions.create", CHAT),
+        ("gpt.responses.create", {"model": GPT, "input": "Hi"}),
+        ("claude.messages.create", MESSAGE),
     ],
 )
-async def test_the_response_is_recorded_with_its_type(cluster, path, arguments, strict):
+async def test_the_response_is_recorded_with_its_type(cluster, path, arguments):
     provider, seen = Provider(), []
     method = method_of(provider, path)
 
@@ -51,7 +51,7 @@ async def test_the_response_is_recorded_with_its_type(cluster, path, arguments, 
         seen.append(await ctx.step(method, **arguments))
         await ctx.sleep(60_000)
 
-    await (await start(cluster, work, strict=strict)).result()
+    await (await start(cluster, work)).result()
     assert len(provider.requests) == 1
     direct = await method_of(provider, path.removeprefix("sync_"))(**arguments)
     assert [(type(one), one.model_dump()) for one in seen] == [

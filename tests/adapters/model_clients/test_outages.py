@@ -1,4 +1,4 @@
-"""A strict run waits out a provider's outage, and circuit breakers count it under either rules."""
+"""A run waits out a provider's outage, and circuit breakers count it."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ async def cluster():
         yield cluster
 
 
-async def start(cluster, handler, *, strict=True, **options):
-    agent = Agent(strict=strict)
+async def start(cluster, handler, **options):
+    agent = Agent()
     task = agent.task(name="work", **{"retry": Retry(1), **options})(handler)
     cluster.work(agent)
     return await task.submit()
@@ -52,7 +52,7 @@ async def state_after(cluster, handle, seconds):
 @pytest.mark.parametrize(
     "way", [one if one in QUICK else pytest.param(one, marks=pytest.mark.long) for one in WAYS]
 )
-async def test_a_strict_run_waits_without_a_worker(cluster, way):
+async def test_a_run_waits_without_a_worker(cluster, way):
     provider = Provider(*DOWN, "ok")
     ways = provider.ways()
 
@@ -115,18 +115,17 @@ async def test_the_handler_sees_the_clients_error_after_ten_minutes(cluster, kin
 
 
 @pytest.mark.parametrize(
-    ("script", "tries", "strict", "requests"),
+    ("script", "tries", "requests"),
     [
-        ([500], 0, True, 1),
-        ([502], 0, True, 1),
-        (["timeout"], 0, True, 1),
-        ([503], 0, False, 1),
-        ([503], 1, True, 1),
-        ([503, 503, 503, 500], 2, True, 5),
-        ([529, 529, 400], 0, True, 3),
+        ([500], 0, 1),
+        ([502], 0, 1),
+        (["timeout"], 0, 1),
+        ([503], 1, 1),
+        ([503, 503, 503, 500], 2, 5),
+        ([529, 529, 400], 0, 3),
     ],
 )
-async def test_which_requests_are_repeated(cluster, script, tries, strict, requests):
+async def test_which_requests_are_repeated(cluster, script, tries, requests):
     provider = Provider(*script)
     ways = provider.ways()
 
@@ -137,7 +136,7 @@ async def test_which_requests_are_repeated(cluster, script, tries, strict, reque
             return await ways.ask(ctx, "openai", "Hi")
 
     with pytest.raises(TaskFailedError):
-        await (await start(cluster, work, strict=strict)).result()
+        await (await start(cluster, work)).result()
     assert len(provider.requests) == requests
 
 
@@ -191,16 +190,14 @@ async def test_a_fallback_model_answers_immediately(cluster):
 
 
 @pytest.mark.parametrize(
-    ("strict", "kind", "holder"),
+    ("kind", "holder"),
     [
-        (False, "step", "task"),
-        (False, "step", "block"),
-        (True, "step", "task"),
-        (True, "step", "block"),
-        (True, "once", "task"),
+        ("step", "task"),
+        ("step", "block"),
+        ("once", "task"),
     ],
 )
-async def test_an_outage_opens_only_the_breakers_around_it(cluster, strict, kind, holder):
+async def test_an_outage_opens_only_the_breakers_around_it(cluster, kind, holder):
     limits, ways = cluster.client.limits, Provider(503).ways()
     for name in "api", "other":
         await limits.set(name, breaker=Breaker(300, min_calls=3, open_ms=600_000))
@@ -212,13 +209,13 @@ async def test_an_outage_opens_only_the_breakers_around_it(cluster, strict, kind
             return await getattr(ctx, kind)(lambda: ways.openai("Hi"), key="ask")
 
     needs = {"limits": {"api": 1}} if holder == "task" else {}
-    await start(cluster, work, strict=strict, retry=Retry(5), **needs)
+    await start(cluster, work, retry=Retry(5), **needs)
     await cluster.advance(30)
     assert [(await limits.get(one)).breaker_state for one in ("api", "other")] == ["open", "closed"]
 
 
 async def test_runs_resume_through_the_probe_of_a_keyed_breaker(cluster):
-    provider, agent = Provider(*[503] * 18, "ok"), Agent(strict=True)
+    provider, agent = Provider(*[503] * 18, "ok"), Agent()
     ways, limits = provider.ways(), cluster.client.limits
     await limits.set("api", breaker=Breaker(500, min_calls=5, open_ms=30_000), by="tenant")
 

@@ -117,19 +117,16 @@ async def test_a_step_and_a_rerun_fix_a_plain_handler(cluster):
     assert (await handle.result(), len(provider.requests)) == (TEXT, 2)
 
 
-@pytest.mark.parametrize("sleeps", ["never", "before", "after, under the default rules"])
+@pytest.mark.parametrize("sleeps", ["never", "before"])
 async def test_other_handlers_retry_as_usual(cluster, sleeps):
     provider = Provider(400, "ok")
 
     async def work(ctx: Context):
         if sleeps == "before":
             await ctx.sleep(60_000)
-        text = await unmetered(provider)
-        if "after" in sleeps:
-            await ctx.sleep(60_000)
-        return text
+        return await unmetered(provider)
 
-    assert await (await start(cluster, work, strict="default" not in sleeps)).result() == TEXT
+    assert await (await start(cluster, work)).result() == TEXT
 
 
 @pytest.mark.parametrize(

@@ -105,7 +105,7 @@ async def test_a_chat_that_is_not_used_again_is_no_mistake(cluster):
 
 
 async def test_a_run_with_a_changed_chat_waits_for_a_current_worker(cluster, monkeypatch):
-    (client, sent), agent = gemini(), Agent(strict=True)
+    (client, sent), agent = gemini(), Agent()
 
     @agent.task()
     async def work(ctx: Context) -> None:

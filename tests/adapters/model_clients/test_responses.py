@@ -229,7 +229,7 @@ def test_a_name_selects_only_a_loaded_response_model_of_the_annotation(name, err
     ],
 )
 async def test_a_generic_parse_can_be_the_step(cluster, api, option, parsed):
-    agent, seen = Agent(strict=True), []
+    agent, seen = Agent(), []
 
     @agent.task(retry=Retry(1))
     async def work(ctx: Context) -> None:

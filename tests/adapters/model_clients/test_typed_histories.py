@@ -45,7 +45,7 @@ def request(messages):
     [(MessageParam, CLAUDE), (ChatCompletionMessageParam, GPT), (ResponseInputItemParam, ITEMS)],
 )
 async def test_every_request_has_the_whole_history(cluster, kind, history):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def load(messages) -> list[kind]:
         return messages
@@ -104,7 +104,7 @@ BLOCKS = {"role": "assistant", "content": [ToolUseBlock(**USE)]}
     ],
 )
 async def test_a_response_gains_no_nulls_under_its_clients_types(cluster, kind, message, expected):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def ask() -> list[kind]:
         return [message]
@@ -120,7 +120,7 @@ async def test_a_response_gains_no_nulls_under_its_clients_types(cluster, kind, 
 
 
 async def test_the_dict_of_a_response_passes_between_tasks(cluster):
-    agent, history = Agent(strict=True), list[ChatCompletionMessageParam]
+    agent, history = Agent(), list[ChatCompletionMessageParam]
 
     @agent.task(max_attempts=1)
     async def turn(ctx: Context, messages: history) -> history:

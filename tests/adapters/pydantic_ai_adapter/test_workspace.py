@@ -104,10 +104,9 @@ def coder(model, *capabilities, **options):
     return pydantic_ai.Agent(model, name="coder", tools=tools, capabilities=capabilities)
 
 
-@pytest.mark.parametrize("strict", [True, False], ids=["strict", "default"])
 @pytest.mark.parametrize("sample", [1, pytest.param(None, marks=pytest.mark.long)])
 @pytest.mark.timeout(600)
-async def test_files_survive_an_approval_and_any_crash(disk, visible_work, strict, sample):
+async def test_files_survive_an_approval_and_any_crash(disk, visible_work, sample):
     work = [
         [("shell", "pwd; printf x > a")],
         [("grow", "a"), ("shell", "echo 1 >> log")],
@@ -128,7 +127,7 @@ async def test_files_survive_an_approval_and_any_crash(disk, visible_work, stric
                 await result.workspace.run("echo 3 >> log", shell=True)
                 return await ctx.step(contents, root)
 
-        handle = await Fleet(cluster, strict).start(body, seconds=200)
+        handle = await Fleet(cluster).start(body, seconds=200)
         token, call = inbox[-1]
         approved = DeferredToolResults(approvals={call: True})
         await resolve_external_event(cluster.client, token, approved)
@@ -171,7 +170,7 @@ async def test_options(cluster, disk, visible_work, read_only):
         async with ctx.workspace():
             return (await agent.run("work")).output
 
-    fleet = Fleet(cluster, strict=True)
+    fleet = Fleet(cluster)
     handle = await fleet.start(fleet.task(body, attempts=1))
     if read_only:
         assert "read-only" in await fleet.error(handle)

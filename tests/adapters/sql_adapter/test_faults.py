@@ -19,8 +19,8 @@ from tests.support.waiting import eventually
 pytestmark = pytest.mark.slow
 
 
-def two_bookings(database, *, plain, strict=False):
-    agent = Agent(strict=strict)
+def two_bookings(database, *, plain):
+    agent = Agent()
 
     async def in_coroutine(ctx: Context) -> list[int]:
         first = await transaction(ctx, database.engine, book, "tea")
@@ -45,8 +45,7 @@ def two_bookings(database, *, plain, strict=False):
 @pytest.mark.parametrize("seconds", [1, pytest.param(30, marks=pytest.mark.long)])
 @pytest.mark.parametrize("plain", [False, True])
 async def test_each_write_happens_once_under_any_faults(database, plain, seconds):
-    strict = plain == database.url.startswith("sqlite")  # each set of rules gets half of the cases
-    assert await explore(two_bookings(database, plain=plain, strict=strict), seconds=seconds)
+    assert await explore(two_bookings(database, plain=plain), seconds=seconds)
 
 
 @pytest.mark.parametrize("async_database", ["aiosqlite", "asyncpg"], indirect=True)

@@ -312,19 +312,16 @@ def refuses_after_a_savepoint(session):
 
 
 @pytest.mark.parametrize(
-    ("f", "strict", "is_stopped"),
+    ("f", "is_stopped"),
     [
-        (counts_and_refuses, True, True),
-        (refuses_after_a_block, True, True),
-        (refuses_after_a_savepoint, True, False),
-        (counts_and_refuses, False, False),
+        (counts_and_refuses, True),
+        (refuses_after_a_block, True),
+        (refuses_after_a_savepoint, False),
     ],
 )
-async def test_an_exception_that_undoes_a_commit_stops_a_strict_run(
-    cluster, lite, f, strict, is_stopped
-):
+async def test_an_exception_that_undoes_a_commit_stops_the_run(cluster, lite, f, is_stopped):
     deploys = Deploys(cluster)
-    await deploys.deploy(outcome_or_rollback, lite.engine, f, strict=strict)
+    await deploys.deploy(outcome_or_rollback, lite.engine, f)
     if is_stopped:
         with pytest.raises(TaskFailedError, match=r"PermissionError after session\.commit"):
             await deploys.result()

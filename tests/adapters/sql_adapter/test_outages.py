@@ -41,8 +41,8 @@ class Server:
         dialect.do_commit = do_commit
 
 
-async def start(cluster, engine, *, strict=True, plain=False, timeout_s=None, **options):
-    agent = Agent(strict=strict)
+async def start(cluster, engine, *, plain=False, timeout_s=None, **options):
+    agent = Agent()
 
     async def in_coroutine(ctx: Context):
         try:
@@ -61,16 +61,13 @@ async def start(cluster, engine, *, strict=True, plain=False, timeout_s=None, **
 
 @pytest.mark.parametrize("plain", [False, True])
 @pytest.mark.parametrize("has_committed", [False, True])
-@pytest.mark.parametrize(
-    ("strict", "seconds", "state"),
-    [(False, 50, "CLAIMED"), (True, 0.5, "CLAIMED"), (True, 120, "SUSPENDED")],
-)
-async def test_a_restart_kills_nothing(cluster, lite, plain, has_committed, strict, seconds, state):
+@pytest.mark.parametrize(("seconds", "state"), [(0.5, "CLAIMED"), (120, "SUSPENDED")])
+async def test_a_restart_kills_nothing(cluster, lite, plain, has_committed, seconds, state):
     server = Server(lite)
     server.is_down = not has_committed
     if has_committed:
         server.lose_the_next_reply()
-    handle = await start(cluster, lite.engine, strict=strict, plain=plain)
+    handle = await start(cluster, lite.engine, plain=plain)
     await cluster.advance(seconds)
     assert (await handle.status()).name == state
     server.is_down = False
@@ -90,11 +87,10 @@ async def test_a_timeout_during_the_backoff_hides_no_commit(cluster, lite, has_c
     assert (await handle.result(), lite.texts()) == expected
 
 
-@pytest.mark.parametrize("strict", [False, True])
-async def test_an_outage_counts_for_the_breaker(cluster, lite, strict):
+async def test_an_outage_counts_for_the_breaker(cluster, lite):
     await cluster.client.limits.set("db", breaker=Breaker(500, min_calls=1, open_ms=600_000))
     Server(lite).is_down = True
-    await start(cluster, lite.engine, strict=strict, limits={"db": 1})
+    await start(cluster, lite.engine, limits={"db": 1})
     await cluster.advance(70)
     assert (await cluster.client.limits.get("db")).breaker_state == "open"
 

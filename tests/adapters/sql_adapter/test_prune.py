@@ -103,10 +103,8 @@ def pretend_to_restore(cluster, backup_unix_ms):
 
 
 @pytest.mark.parametrize("backup_age_ms", [days(1), -days(1)])
-async def test_a_strict_run_from_a_backup_before_pruned_rows_stops(
-    cluster, database, backup_age_ms
-):
-    agent = Agent(strict=True)
+async def test_a_run_from_a_backup_before_pruned_rows_stops(cluster, database, backup_age_ms):
+    agent = Agent()
 
     @agent.task(retry=Retry(1))
     async def work(ctx: Context, waits: bool) -> None:

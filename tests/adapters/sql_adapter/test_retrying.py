@@ -1,4 +1,4 @@
-"""Transactions inside `ctx.retrying` under both sets of rules, and mistakes in strict runs."""
+"""Transactions inside `ctx.retrying`, and mistakes that stop a run."""
 
 from decimal import Decimal
 
@@ -23,8 +23,8 @@ def book_despite_outages(session, text: str) -> int:
     return number
 
 
-def patient(cluster, database, *, strict, plain=False, tries=4):
-    agent, policy = Agent(strict=strict), Retry(tries, backoff_initial_ms=60_000)
+def patient(cluster, database, *, plain=False, tries=4):
+    agent, policy = Agent(), Retry(tries, backoff_initial_ms=60_000)
 
     async def in_coroutine(ctx: Context) -> int:
         with ctx.retrying(policy):
@@ -40,41 +40,38 @@ def patient(cluster, database, *, strict, plain=False, tries=4):
 
 
 @pytest.mark.parametrize("plain", [False, True])
-@pytest.mark.parametrize("strict", [False, True])
-async def test_a_refused_connection_and_an_error_are_retried(cluster, lite, strict, plain):
+async def test_a_refused_connection_and_an_error_are_retried(cluster, lite, plain):
     @sa.event.listens_for(lite.engine, "do_connect")
     def refuse(*_):
         if OUTAGES and OUTAGES[-1] == "connection":
             raise ConnectionRefusedError(OUTAGES.pop())
 
     OUTAGES[:] = ["function", "function", "connection"]
-    number = await (await patient(cluster, lite, strict=strict, plain=plain).submit()).result()
+    number = await (await patient(cluster, lite, plain=plain).submit()).result()
     assert (lite.rows(), OUTAGES) == ({number: "tea"}, [])
 
 
-@pytest.mark.parametrize("strict", [False, True])
 @pytest.mark.parametrize("sample", [5, pytest.param(None, marks=pytest.mark.long)])
-async def test_all_tries_commit_once_wherever_the_worker_crashes(lite, strict, sample):
+async def test_all_tries_commit_once_wherever_the_worker_crashes(lite, sample):
     async def scenario(cluster):
         lite.reset()
         OUTAGES[:] = ["function"]
-        number = await (await patient(cluster, lite, strict=strict).submit()).result()
+        number = await (await patient(cluster, lite).submit()).result()
         assert lite.rows() == {number: "tea"}
 
     await crash_everywhere(scenario, sample=sample)
 
 
-@pytest.mark.parametrize("strict", [False, True])
-async def test_the_last_failure_has_committed_nothing(cluster, lite, strict):
+async def test_the_last_failure_has_committed_nothing(cluster, lite):
     OUTAGES[:] = ["function"] * 3
     with pytest.raises(TaskFailedError, match="ValueError"):
-        await (await patient(cluster, lite, strict=strict, tries=2).submit()).result()
+        await (await patient(cluster, lite, tries=2).submit()).result()
     assert (lite.rows(), OUTAGES) == ({}, ["function"])
 
 
 @pytest.mark.parametrize("key", [None, "copy"])
-async def test_equal_calls_on_two_engines_need_keys_in_a_strict_run(cluster, lite, tmp_path, key):
-    agent = Agent(strict=True)
+async def test_equal_calls_on_two_engines_need_keys(cluster, lite, tmp_path, key):
+    agent = Agent()
     (folder := tmp_path / "copy").mkdir()
 
     @agent.task()
@@ -90,8 +87,8 @@ async def test_equal_calls_on_two_engines_need_keys_in_a_strict_run(cluster, lit
         assert copy.texts() == (["tea"] if key else [])
 
 
-async def test_a_strict_run_rolls_back_an_outcome_that_would_not_come_back_equal(cluster, lite):
-    agent = Agent(strict=True)
+async def test_a_run_rolls_back_an_outcome_that_would_not_come_back_equal(cluster, lite):
+    agent = Agent()
 
     def total(session):
         return Decimal(book(session, "tea"))

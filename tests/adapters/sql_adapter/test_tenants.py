@@ -1,4 +1,4 @@
-"""A function may select its tenant, and a strict run reports what would silently go wrong."""
+"""A function may select its tenant, and a run reports what would silently go wrong."""
 
 import pytest
 import sqlalchemy as sa
@@ -33,7 +33,7 @@ def book_for_tenant(session, setting: str) -> int:
 
 
 async def run(cluster, body):
-    agent = Agent(strict=True)
+    agent = Agent()
     work = agent.task(name="work", retry=Retry(1))(body)
     cluster.work(agent)
     return await (await work.submit()).result()

@@ -166,7 +166,7 @@ async def act_as_the_page(cluster, site):
 
 @pytest.mark.parametrize(("program", "advice", "from_step", "parks"), REMEDIES)
 async def test_the_remedy_works(cluster, program, advice, from_step, parks):
-    agent, tasks, fixed = Agent(strict=True), cluster.client.tasks, False
+    agent, tasks, fixed = Agent(), cluster.client.tasks, False
 
     @chat_task(agent, conversations="shop", user_approvals=["interrupt"], retry=Retry(1))
     async def reply(ctx, turn):
@@ -197,7 +197,7 @@ async def test_the_remedy_works(cluster, program, advice, from_step, parks):
 
 
 def echoing_chat():
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @chat_task(agent, conversations="shop", queue="chats")
     async def reply(ctx, turn):

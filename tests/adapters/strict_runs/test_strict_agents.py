@@ -122,7 +122,7 @@ both = pytest.mark.parametrize("run", [pydantic, openai])
 
 async def start(cluster, handler, **options):
     """The task passes the messages to a step, and is replayed once more before it ends."""
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task(**options)
     async def work(ctx: Context) -> int:

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 
 
 def serve(cluster, handler):
-    agent = Agent(strict=True)
+    agent = Agent()
     site = Site(chat_task(agent, conversations="shop", user_approvals=["buy"])(handler))
     cluster.work(agent)
     return site

@@ -44,7 +44,7 @@ def graph_of(*nodes, **options):
 
 
 async def start(cluster, graph, **options):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def work(ctx: Context) -> list[str]:
@@ -177,7 +177,7 @@ async def test_a_node_cannot_change_the_context(cluster):
 
 @pytest.mark.parametrize("changed", [None, "input", "context", "configurable"])
 async def test_a_run_is_identified_by_what_it_is_given(cluster, changed):
-    settings, agent = dict.fromkeys(["input", "context", "configurable"], "old"), Agent(strict=True)
+    settings, agent = dict.fromkeys(["input", "context", "configurable"], "old"), Agent()
 
     async def reply(state):
         return {"messages": [("ai", await current_context().step(repr, state["messages"]))]}
@@ -206,7 +206,7 @@ async def test_a_run_is_identified_by_what_it_is_given(cluster, changed):
 
 
 async def test_ctx_retrying_continues_a_graph_at_its_checkpoint(cluster):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     async def first(state):
         RAN.append("first")

@@ -144,7 +144,9 @@ async def test_a_planted_bug_fails_the_run(
 
 
 async def test_a_rejected_refund_that_is_paid_fails_the_run(run: Run) -> None:
-    report = await run(9, SOURCE.replace("strict=True", 'on_change="rerun"'))
+    refuses = "WaitTimeoutError:\n            return None"
+    assert SOURCE.count(refuses) == 1
+    report = await run(9, SOURCE.replace(refuses, "WaitTimeoutError:\n            pass"))
     assert "order 90 was refunded without an approval" in report.wrong_refunds()
 
 

@@ -44,7 +44,7 @@ async def ask(path):
     ],
 )
 async def test_a_replay_repeats_no_model_request(cluster, path, in_step, fails, requests):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def work(ctx: Context) -> None:
@@ -62,7 +62,7 @@ async def test_a_replay_repeats_no_model_request(cluster, path, in_step, fails, 
 @pytest.mark.parametrize("fault", ["refuse", "drop"])
 @pytest.mark.parametrize(("path", "dies"), [("gemini:generateContent", False), ("orders", True)])
 async def test_a_run_outlasts_the_lost_connections_of_a_model(cluster, fault, path, dies):
-    agent = Agent(strict=True)
+    agent = Agent()
 
     @agent.task()
     async def work(ctx: Context) -> None:

@@ -12,7 +12,7 @@ from tests.support.strict import act, app, world
 __all__ = ["app"]
 
 
-async def executions_of(app, program, **options):
+async def executions_of(app, program):
     """Return what a program returns in its first execution and in three replays."""
     seen = []
 
@@ -21,7 +21,7 @@ async def executions_of(app, program, **options):
         for _ in range(3):
             await ctx.sleep(600_000)
 
-    await app.deploy(body, seconds=3_600, **options)
+    await app.deploy(body, seconds=3_600)
     await app.result()
     return seen
 
@@ -35,9 +35,8 @@ async def test_a_set_of_tasks_keeps_its_order(app):
     assert seen == [seen[0]] * 4
 
 
-@pytest.mark.parametrize("strict", [True, False])
 @pytest.mark.parametrize("collection", [list, set, iter])
-async def test_branches_of_as_completed_keep_their_values(app, collection, strict):
+async def test_branches_of_as_completed_keep_their_values(app, collection):
     async def program(ctx):
         permits = asyncio.Semaphore(2)
 
@@ -48,12 +47,11 @@ async def test_branches_of_as_completed_keep_their_values(app, collection, stric
         work = collection([label(n) for n in range(12)])
         return dict([await one for one in asyncio.as_completed(work)])
 
-    seen = await executions_of(app, program, strict=strict)
+    seen = await executions_of(app, program)
     assert seen == [seen[0]] * 4
 
 
-@pytest.mark.parametrize("strict", [True, False])
-async def test_a_run_resumes_whose_journal_names_the_wrappers(app, monkeypatch, strict):
+async def test_a_run_resumes_whose_journal_names_the_wrappers(app, monkeypatch):
     """Release 0.6.0 took a tracer's wrapper for the function of a branch."""
     seen = []
 
@@ -68,7 +66,7 @@ async def test_a_run_resumes_whose_journal_names_the_wrappers(app, monkeypatch, 
 
     with monkeypatch.context() as patch:
         patch.setattr("agentnode.replay.execution.branches.unwrapped", lambda work: work)
-        await app.deploy(body, strict=strict)
+        await app.deploy(body)
     await app.signal()
     await app.result()
     assert (seen, len(world.ledger)) == ([seen[0]] * 2, 9)
@@ -81,7 +79,7 @@ async def test_a_sleeping_task_times_out_a_wait(app):
         racers[0].cancel()
         return done.pop().result()
 
-    await app.deploy(body, strict=False)
+    await app.deploy(body)
     assert await app.result() == "late"
 
 
