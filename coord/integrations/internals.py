@@ -51,6 +51,7 @@ INTERNALS: Final[Mapping[str, Mapping[str, Test]]] = {
             "resolved_run_id",
         ),
         "pydantic_ai:AgentRunResult": uses("_state"),
+        "pydantic_ai.capabilities:ModelFallback._advance": uses("_remaining", "_already_attempted"),
     },
     "pydantic-ai:CoordWorkspace": {
         "pydantic_ai.workspaces:_host": has("_check_command_form", "_raise_command_timeout"),

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import nullcontext
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final
 
 from pydantic_ai import RunContext
+from pydantic_ai.capabilities import ModelFallback
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     BaseDurabilityCapability,
@@ -27,7 +29,7 @@ from pydantic_ai.messages import PartDeltaEvent, PartStartEvent
 from pydantic_ai.models import Model
 from pydantic_ai.toolsets import FunctionToolset
 
-from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
+from agentnode import AsyncTaskContext, ReplayError, Retry, TaskCancelledError, TaskSuspended
 from agentnode.handler.adapters import is_strict, note_framework, only_calls_model, warn_of_state
 from coord.integrations.agent_steps import AgentSteps, async_context
 from coord.integrations.model_calls.errors import futile
@@ -245,7 +247,10 @@ class _Backend(JournalCallableOperationBackend[Any]):
         key = steps.next_key(name, "" if ctx is None else ctx.tool_call_id or "")
         try:
             if tool_ctx is None:
-                record = await step(body)
+                # A retry of the step would delay the fallback for as long as an outage lasts.
+                falls_back = is_paid and ctx is not None and _has_fallback_left(ctx)
+                with steps.ctx.retrying(Retry(1)) if falls_back else nullcontext():
+                    record = await step(body)
             else:
                 tool = tool_ctx.tool_name or name
                 # The key ends with the tool, unless a dynamic toolset creates it during the call.
@@ -261,6 +266,12 @@ class _Backend(JournalCallableOperationBackend[Any]):
             record_durable_unit(executed=executed)
         approvals.note_step(key)
         return record if tool_ctx is None else delegates.result_of(tool_ctx, record)
+
+
+def _has_fallback_left(ctx: RunContext[Any]) -> bool:
+    """Return whether another model would get the current request if it fails."""
+    chains = (one for one in ctx.capabilities.values() if isinstance(one, ModelFallback))
+    return any(not one._already_attempted(model) for one in chains for model in one._remaining)
 
 
 async def _request(

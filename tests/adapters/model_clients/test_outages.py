@@ -12,6 +12,7 @@ needs_extra("model-tests", "langgraph", "openai-agents", "pydantic-ai")
 
 import openai
 import pydantic_ai
+from pydantic_ai.capabilities import ModelFallback
 from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.openai import OpenAIChatModel
 from pydantic_ai.providers.openai import OpenAIProvider
@@ -187,6 +188,25 @@ async def test_a_fallback_model_answers_immediately(cluster):
 
     assert await (await start(cluster, work)).result() == TEXT
     assert (cluster.now - began).total_seconds() < 1
+
+
+@pytest.mark.parametrize("failures", [0, 3])
+async def test_only_the_last_model_of_a_fallback_chain_waits(cluster, failures):
+    providers = Provider(503), Provider(*[503] * failures, "ok")
+    first, last = (
+        OpenAIChatModel(GPT, provider=OpenAIProvider(openai_client=one.openai()))
+        for one in providers
+    )
+    capabilities = [ModelFallback(last), CoordDurability(models={"last": last})]
+    writer = pydantic_ai.Agent(first, name="a", capabilities=capabilities)
+
+    async def work(ctx: Context):
+        text = (await writer.run("Hi")).output
+        await ctx.sleep(60_000)
+        return text
+
+    assert await (await start(cluster, work)).result() == TEXT
+    assert [len(one.requests) for one in providers] == [1, failures + 1]
 
 
 @pytest.mark.parametrize(
