@@ -103,6 +103,11 @@ def package_awaiting_tasks(work: Any, parent: Any) -> str:
     return next((one for one in packages if one not in _PRIMITIVES), "")
 
 
+def package_of(work: Any) -> str:
+    """Return the package that defines a running coroutine, or ""."""
+    return next((module_of(one).partition(".")[0] for one in _native_frames(work)), "")
+
+
 def _native_frames(work: Any) -> list[FrameType]:
     chain = await_chain(work, "async_generator_asend", "async_generator_athrow")
     native = takewhile(lambda one: type(one[0]) in (CoroutineType, AsyncGeneratorType), chain)

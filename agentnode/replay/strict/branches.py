@@ -14,7 +14,7 @@ from typing import Any, Final
 from agentnode.interpreter import coroutines
 from agentnode.interpreter.tasks import calling_as_completed
 from agentnode.interpreter.threads import current_job, thread_states
-from agentnode.interpreter.timers import is_waiting_with_timeout
+from agentnode.interpreter.timers import is_waiting_with_timeout, timers_of
 from agentnode.replay.execution.branches import THREAD, Branch, Branches
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.journal.marks import digest
@@ -106,9 +106,13 @@ class NumberedBranches(Branches):
     def _awaits_framework(self, branch: Branch) -> bool:
         """Return whether a framework waits in this branch for another one of its tasks."""
         parent = branch.parent and branch.parent.work
-        return bool(self.frameworks) and (
-            coroutines.package_awaiting_tasks(branch.work, parent) in self.frameworks
-        )
+        if not self.frameworks:
+            return False
+        if coroutines.package_awaiting_tasks(branch.work, parent) not in self.frameworks:
+            return False
+        # A timeout in one of the framework's own tasks can end the wait without another task.
+        is_own = coroutines.package_of(branch.work) in self.frameworks
+        return not is_own or next(timers_of(branch.work), None) is None
 
     def _of_threads(self, in_calls: Container[object]) -> Iterator[Activity]:
         """A pool's threads are not known until they make a call, so those of all pools count."""
