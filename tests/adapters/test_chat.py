@@ -287,10 +287,15 @@ async def test_a_deploy_cannot_change_what_was_approved(cluster, how):
     site = deploy("tea")
     task_id = (await site.say("go")).events[0]["messageId"]
     await site.workers.stop()
-    deploy("gold")
+    changed = deploy("gold")
     call = site.post(await site.decided(True))
     await cluster.advance(minutes=1)
     await cluster.client.tasks.resolve(task_id, **{how: True})
+    if how == "keep":  # that continues past the step, but never changes an approval
+        await cluster.advance(minutes=1)
+        assert "'approve buy' has another value" in (await cluster.client.tasks.get(task_id)).parked
+        await changed.workers.stop()
+        deploy("tea")
     kept = ["tea ", ("buy", "tea", {"approved": True}), "Bought tea."]
     asked_again = ["gold ", ("buy", "gold", "approval-requested")]
     assert (await call).shown == (kept if how == "keep" else asked_again)
@@ -330,15 +335,18 @@ async def test_a_turn_replays_offline(cluster, site, tmp_path):
     async def reply(ctx, turn):
         await speak(ctx, "Wait.")
 
-    with pytest.raises(AssertionError, match="other arguments"):
+    with pytest.raises(AssertionError, match="another value for its argument 'text'"):
         await replay(edited, path)
 
 
 async def test_limits_are_visible(cluster, monkeypatch):
     monkeypatch.setattr(following, "MAX_ANSWER_CHARS", 10_000)
 
+    async def download():
+        return "ü" * 70_000
+
     async def reply(ctx, turn):
-        ctx.emit(str(len(await call_tool(ctx, lambda: "ü" * 70_000))))
+        ctx.emit(str(len(await call_tool(ctx, download))))
         ctx.emit("x" * 10_000)
 
     site = serve(cluster, reply)

@@ -17,7 +17,7 @@ from langgraph.types import interrupt
 from pydantic_ai.models.openai import OpenAIChatModel
 from pydantic_ai.providers.openai import OpenAIProvider
 
-from agentnode import Agent, ApprovalRejectedError, Retry
+from agentnode import Agent, ApprovalRejectedError, Retry, service
 from coord.integrations.chat import Draft, browser_tool, call_tool, chat_task, emit_reasoning
 from coord.integrations.chat.attachments import Upload
 from coord.integrations.chat.conversation import Decision
@@ -78,6 +78,7 @@ class Reasoner(ChatOpenAI):
         return found
 
 
+@service
 class Desk:
     """With `guarded`, a check that takes a minute rejects the secret. The handler then refuses in
     its own words, unless `catches` is false. `run` wraps the call of the agent."""

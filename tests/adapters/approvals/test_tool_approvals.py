@@ -15,7 +15,7 @@ from openai.types.responses import ResponseFunctionToolCall, ResponseOutputMessa
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.models.function import FunctionModel
 
-from agentnode import Agent, Retry, current_context, days
+from agentnode import Agent, Retry, current_context, days, service
 from coord.integrations.agent_steps import AgentSteps
 from coord.integrations.openai_agents import run_agent
 from coord.integrations.pydantic_ai import CoordDurability
@@ -25,6 +25,7 @@ from tests.support.offline import checked, replayed
 pytestmark = pytest.mark.slow
 
 
+@service
 class Desk:
     """An agent whose tools are letters. A capital in `tools` needs an approval. Each word of
     `script` is one model response, and the call `a` of the second response is logged as `a1`."""
@@ -154,9 +155,18 @@ UNKNOWN_TOOLS = {
 }
 
 
+@pytest.fixture
+def framework(request):
+    """Pydantic AI continues after these deploys only with a legacy journal."""
+    if request.param == "pydantic":
+        request.getfixturevalue("legacy_journal")
+    return request.param
+
+
 @pytest.mark.parametrize(
     ("framework", "case"),
     [("openai", one) for one in DEPLOYS] + [("pydantic", one) for one in DEPLOYS | UNKNOWN_TOOLS],
+    indirect=["framework"],
 )
 async def test_only_approved_calls_run(cluster, framework, case):
     script, old, early, new, late, asked, ran = (DEPLOYS | UNKNOWN_TOOLS)[case]
@@ -168,7 +178,36 @@ async def test_only_approved_calls_run(cluster, framework, case):
     assert await desk.outcome() == (asked, ran)
 
 
-@pytest.mark.parametrize("framework", ["openai", "pydantic"])
+@pytest.mark.parametrize("case", DEPLOYS | UNKNOWN_TOOLS)
+async def test_a_deploy_parks_a_pydantic_run_until_a_rollback(cluster, case):
+    script, old, early, new, *_ = (DEPLOYS | UNKNOWN_TOOLS)[case]
+    desk = await Desk(script, old).start(cluster, "pydantic")
+    await desk.answer(*early)
+    desk.tools, before = new, (list(desk.asked), list(desk.ran))
+    assert (await checked(cluster.client, desk.app)).counts == {"parked": 1}
+    await desk.answer(False)
+    assert (await desk.handle.info()).parked
+    assert (desk.asked, desk.ran) == before
+    desk.tools = old
+    cluster.work(desk.app)
+    await cluster.advance(60)
+    while desk.signals:
+        await desk.answer(False)
+    _, ran = await desk.outcome()
+    assert [one for one in ran.split() if one[0].upper() in old] == ["a0"] * sum(early)
+
+
+@pytest.mark.parametrize("case", ["ungated, then rejected", "one of two ungated"])
+async def test_keep_does_not_run_a_rejected_call(cluster, case):
+    script, old, _, new, _, asked, ran = DEPLOYS[case]
+    desk = await Desk(script, old).start(cluster, "pydantic")
+    desk.tools = new
+    await desk.answer(False)
+    await cluster.client.tasks.resolve(desk.handle.task_id, keep=True)
+    assert await desk.outcome() == (asked, ran)
+
+
+@pytest.mark.parametrize("framework", ["openai", "pydantic"], indirect=True)
 async def test_a_timeout_still_rejects_an_ungated_call(cluster, framework):
     desk = await Desk("a", "A").start(cluster, framework)
     desk.tools = "a"
@@ -177,6 +216,7 @@ async def test_a_timeout_still_rejects_an_ungated_call(cluster, framework):
     assert await desk.outcome() == ("a0", "")
 
 
+@pytest.mark.usefixtures("legacy_journal")
 async def test_requests_of_release_0_3_0_with_repeated_call_ids(cluster, monkeypatch):
     step = AgentSteps.step
 
@@ -205,6 +245,7 @@ async def test_requests_of_release_0_3_0_with_repeated_call_ids(cluster, monkeyp
 
 
 @pytest.mark.parametrize("verdict", [False, True])
+@pytest.mark.usefixtures("legacy_journal")
 async def test_a_decision_that_the_handler_waits_for_itself(cluster, verdict):
     desk = await Desk("a", "A").start(cluster, "two_runs")
     desk.tools = "a"
@@ -212,6 +253,7 @@ async def test_a_decision_that_the_handler_waits_for_itself(cluster, verdict):
     assert await desk.outcome() == ("a0", "a0" if verdict else "")
 
 
+@pytest.mark.usefixtures("legacy_journal")
 async def test_an_ungated_call_does_not_run_with_arguments_that_were_overridden(cluster):
     desk = await Desk("a", "A").start(cluster, "pydantic")
     desk.tools = "a"

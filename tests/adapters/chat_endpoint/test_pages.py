@@ -33,6 +33,8 @@ from tests.support.rpc import local_node
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
+counts = Counter()
+
 
 @browser_tool
 def locate(digits: int) -> dict: ...
@@ -60,7 +62,7 @@ async def wait(released: asyncio.Condition) -> None:
 
 def declare(agent: Agent, released: asyncio.Condition):
     """Return a chat whose answer has its number in the conversation, and all questions so far."""
-    counts = Counter()
+    counts.clear()
 
     @chat_task(agent, conversations="reply", user_approvals=["buy"])
     async def reply(ctx: Context, turn: Turn) -> None:

@@ -22,7 +22,7 @@ from langgraph.graph import START, StateGraph
 from langgraph.types import Command, interrupt
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, Retry, WaitTimeoutError, current_context, days
+from agentnode import Agent, Context, Retry, WaitTimeoutError, current_context, days, service
 from coord.client import Budget, Client, OutputChunk, TaskFailedError, TaskState
 from coord.integrations.langgraph import CoordSaver, CoordStore, run_graph
 from coord.testing import LocalCluster, crash_everywhere
@@ -190,24 +190,30 @@ async def test_a_static_breakpoint_is_refused(cluster: LocalCluster) -> None:
         await (await chat.submit("input")).result()
 
 
+@service
+class Refunds:
+    def __init__(self) -> None:
+        self.paid: list[str] = []
+
+    async def pay(self, order: str) -> None:
+        self.paid.append(order)
+
+
 async def test_nodes_reach_the_store_and_the_task(cluster: LocalCluster) -> None:
-    store, refunds = CoordStore(), []
+    store, refunds = CoordStore(), Refunds()
 
     def remember(state: Log) -> Log:  # runs in a thread
         store.put(("users",), "ada", {"likes": "tea"})
         return {"log": []}
 
-    async def pay() -> None:
-        refunds.append("order-7")
-
     async def refund(state: Log) -> Log:
-        await current_context().once(pay, key="order-7")
+        await current_context().once(refunds.pay, "order-7", key="order-7")
         return {"log": [(await store.aget(("users",), "ada")).value["likes"], interrupt("done?")]}
 
     graph = chain(remember, refund, checkpointer=CoordSaver(), store=store)
     handle = await task_for(cluster, graph).submit("input")
     await handle.signal("resume", "yes")
-    assert (await handle.result(), refunds) == (["input", "tea", "yes"], ["order-7"])
+    assert (await handle.result(), refunds.paid) == (["input", "tea", "yes"], ["order-7"])
 
 
 async def test_the_output_follows_the_output_schema(cluster: LocalCluster) -> None:
@@ -355,10 +361,16 @@ async def test_another_worker_continues_after_kill_9_in_each_node(
 
 
 @pytest.mark.parametrize("has_key", [True, False])
-async def test_equal_steps_in_nodes_are_reported(cluster: LocalCluster, has_key: bool) -> None:
+@pytest.mark.usefixtures("legacy_journal")
+async def test_equal_steps_in_the_nodes_of_a_legacy_journal_are_reported(
+    cluster: LocalCluster, has_key: bool
+) -> None:
+    async def draw() -> str:
+        return "drawn"
+
     async def node(state: Log) -> Log:
         key = f"draw {len(state['log'])}" if has_key else None
-        return {"log": [await current_context().step(lambda: "drawn", key=key)]}
+        return {"log": [await current_context().step(draw, key=key)]}
 
     with capture_logs() as logs:
         await (await task_for(cluster, chain(node, node)).submit("input")).result()

@@ -30,6 +30,7 @@ from agentnode import (
     current_context,
     days,
     hours,
+    service,
 )
 from coord.client import Budget, OutputChunk, TaskFailedError, TaskState
 from coord.integrations.openai_agents import ApprovalRequest, CoordSession, run_agent
@@ -84,6 +85,7 @@ def calling(*calls: tuple[str, dict[str, Any]]) -> ScriptedModel:
     return ScriptedModel([ModelStep.respond(respond)] * 6)
 
 
+@service
 class Desk:
     """Triage hands off to a clerk, whose refund needs an approval."""
 
@@ -427,7 +429,8 @@ async def test_the_guide(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.parametrize("items", [[], ["tea"]])
-async def test_a_tool_that_changes_the_context_is_reported(
+@pytest.mark.usefixtures("legacy_journal")
+async def test_a_change_that_a_legacy_journal_cannot_record_is_reported(
     cluster: LocalCluster, items: list[str]
 ) -> None:
     async def pick(run: agents.RunContextWrapper[Any]) -> str:

@@ -28,7 +28,15 @@ from pydantic_ai.models.openai import OpenAIChatModel
 from pydantic_ai.providers.openai import OpenAIProvider
 from structlog.testing import capture_logs
 
-from agentnode import Agent, Context, Handle, UnfinishedSideEffectError, current_context, hours
+from agentnode import (
+    Agent,
+    Context,
+    Handle,
+    UnfinishedSideEffectError,
+    current_context,
+    hours,
+    service,
+)
 from coord.client import Budget, OutputChunk, TaskFailedError, TaskState
 from coord.integrations.pydantic_ai import (
     CoordDurability,
@@ -85,6 +93,7 @@ def model_of(api: ChatApi, name: str = "test") -> OpenAIChatModel:
     return OpenAIChatModel(name, provider=OpenAIProvider(openai_client=api.client))
 
 
+@service
 class Desk:
     """An agent whose refund needs an approval."""
 
@@ -419,7 +428,8 @@ async def test_the_guide(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.parametrize("items", [[], ["tea"]])
-async def test_a_tool_that_changes_the_deps_is_reported(
+@pytest.mark.usefixtures("legacy_journal")
+async def test_a_change_that_a_legacy_journal_cannot_record_is_reported(
     cluster: LocalCluster, items: list[str]
 ) -> None:
     async def pick(run: pydantic_ai.RunContext[Any]) -> str:
