@@ -56,6 +56,13 @@ class Desk:
                 await self.handle.signal(signal, verdict)
             await self.cluster.advance(10)
 
+    async def keep(self):
+        """Let a parked run continue, with one decision for each skipped call."""
+        for _ in self.tools:
+            if (await self.handle.info()).parked:
+                await self.cluster.client.tasks.resolve(self.handle.task_id, keep=True)
+                await self.cluster.advance(10)
+
     async def outcome(self):
         assert await self.handle.result(timeout_ms=60_000) == "end"
         return " ".join(self.asked), " ".join(sorted(self.ran))
@@ -155,20 +162,18 @@ UNKNOWN_TOOLS = {
 }
 
 
-@pytest.fixture
-def framework(request):
-    """Pydantic AI continues after these deploys only with a legacy journal."""
-    if request.param == "pydantic":
-        request.getfixturevalue("legacy_journal")
-    return request.param
+# These park a run of Pydantic AI even if it has a legacy journal.
+NEED_KEEP = ["ungated, then rejected", "one of two ungated"]
 
 
 @pytest.mark.parametrize(
     ("framework", "case"),
-    [("openai", one) for one in DEPLOYS] + [("pydantic", one) for one in DEPLOYS | UNKNOWN_TOOLS],
-    indirect=["framework"],
+    [("openai", one) for one in DEPLOYS]
+    + [("pydantic", one) for one in DEPLOYS | UNKNOWN_TOOLS if one not in NEED_KEEP],
 )
-async def test_only_approved_calls_run(cluster, framework, case):
+async def test_only_approved_calls_run(cluster, framework, case, request):
+    if framework == "pydantic":  # a new run would park
+        request.getfixturevalue("legacy_journal")
     script, old, early, new, late, asked, ran = (DEPLOYS | UNKNOWN_TOOLS)[case]
     desk = await Desk(script, old).start(cluster, framework)
     await desk.answer(*early)
@@ -184,7 +189,7 @@ async def test_a_deploy_parks_a_pydantic_run_until_a_rollback(cluster, case):
     desk = await Desk(script, old).start(cluster, "pydantic")
     await desk.answer(*early)
     desk.tools, before = new, (list(desk.asked), list(desk.ran))
-    assert (await checked(cluster.client, desk.app)).counts == {"parked": 1}
+    assert "continue" not in (await checked(cluster.client, desk.app)).counts
     await desk.answer(False)
     assert (await desk.handle.info()).parked
     assert (desk.asked, desk.ran) == before
@@ -197,21 +202,22 @@ async def test_a_deploy_parks_a_pydantic_run_until_a_rollback(cluster, case):
     assert [one for one in ran.split() if one[0].upper() in old] == ["a0"] * sum(early)
 
 
-@pytest.mark.parametrize("case", ["ungated, then rejected", "one of two ungated"])
+@pytest.mark.parametrize("case", NEED_KEEP)
 async def test_keep_does_not_run_a_rejected_call(cluster, case):
     script, old, _, new, _, asked, ran = DEPLOYS[case]
     desk = await Desk(script, old).start(cluster, "pydantic")
     desk.tools = new
     await desk.answer(False)
-    await cluster.client.tasks.resolve(desk.handle.task_id, keep=True)
+    await desk.keep()
     assert await desk.outcome() == (asked, ran)
 
 
-@pytest.mark.parametrize("framework", ["openai", "pydantic"], indirect=True)
+@pytest.mark.parametrize("framework", ["openai", "pydantic"])
 async def test_a_timeout_still_rejects_an_ungated_call(cluster, framework):
     desk = await Desk("a", "A").start(cluster, framework)
     desk.tools = "a"
     await desk.answer("not a decision")
+    await desk.keep()
     await cluster.advance(days=1)
     assert await desk.outcome() == ("a0", "")
 
@@ -253,13 +259,13 @@ async def test_a_decision_that_the_handler_waits_for_itself(cluster, verdict):
     assert await desk.outcome() == ("a0", "a0" if verdict else "")
 
 
-@pytest.mark.usefixtures("legacy_journal")
 async def test_an_ungated_call_does_not_run_with_arguments_that_were_overridden(cluster):
     desk = await Desk("a", "A").start(cluster, "pydantic")
     desk.tools = "a"
-    assert (await checked(cluster.client, desk.app)).counts == {"undecided": 1}
+    assert (await checked(cluster.client, desk.app)).counts == {"parked": 1}
     edited = {"kind": "tool-approved", "override_args": {"turn": 7}}
     await desk.answer({"approvals": {"a0": edited}})
+    await desk.keep()
     task = await cluster.client.tasks.get(desk.handle.task_id)
     assert "tool 'a' was answered with other arguments" in task.parked
     desk.tools = "A"

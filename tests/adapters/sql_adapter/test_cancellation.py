@@ -5,7 +5,7 @@ import asyncio
 import anyio
 import pytest
 
-from agentnode import TaskFailedError
+from agentnode import TaskFailedError, service
 from coord.integrations.sql import transaction
 from tests.adapters.sql_adapter.test_doubt import Faults, Impatient, original
 from tests.adapters.sql_adapter.test_lost_writes import commit_without_record, resume
@@ -39,9 +39,15 @@ async def test_a_call_that_is_cancelled_early_asks_the_database(
     assert (await deploys.result(), lite.texts()) == expected
 
 
-async def delayed(ctx, engine, shape, delays):
+@service
+class Delay:
+    def __init__(self, seconds):
+        self.seconds = seconds
+
+
+async def delayed(ctx, engine, shape, delay):
     async def prepare_and_book():
-        await asyncio.sleep(delays[0])
+        await asyncio.sleep(delay.seconds)
         return await transaction(ctx, engine, book, "tea")
 
     try:
@@ -57,20 +63,21 @@ async def delayed(ctx, engine, shape, delays):
 
 
 async def test_a_branch_that_is_cancelled_before_its_call_parks_the_run(cluster, lite, monkeypatch):
-    deploys = await commit_without_record(cluster, lite, monkeypatch, delayed, "branch", [0])
-    await resume(deploys, delayed, lite.engine, "branch", [300])
+    deploys = await commit_without_record(cluster, lite, monkeypatch, delayed, "branch", Delay(0))
+    await resume(deploys, delayed, lite.engine, "branch", Delay(300))
     assert "'book'" in await deploys.parked()
 
 
 async def test_a_step_that_times_out_before_its_call_fails_the_attempt(cluster, lite, monkeypatch):
-    deploys = await commit_without_record(cluster, lite, monkeypatch, delayed, "step", [0])
-    await resume(deploys, delayed, lite.engine, "step", [300])
+    deploys = await commit_without_record(cluster, lite, monkeypatch, delayed, "step", Delay(0))
+    await resume(deploys, delayed, lite.engine, "step", Delay(300))
     with pytest.raises(TaskFailedError, match="a timeout has expired around"):
         await deploys.result()
-    await resume(deploys, delayed, lite.engine, "step", [0])
+    await resume(deploys, delayed, lite.engine, "step", Delay(0))
     assert (await deploys.result(), lite.texts()) == ("booked", ["tea"])
 
 
+@service
 class Slow:
     """A handler that books under a timeout, together with work that is slow at first."""
 

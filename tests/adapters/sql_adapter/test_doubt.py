@@ -7,13 +7,16 @@ import threading
 import pytest
 import sqlalchemy as sa
 
-from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError
+from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError, service
 from agentnode.handler.atomic import Execution
 from coord.integrations.sql import transaction
 from tests.support.databases import Booking, book
 from tests.support.deploys import Deploys
 
 pytestmark = pytest.mark.slow
+
+OUTAGE_S = 900  # longer than a run waits for the database
+ANSWERS = []
 
 
 class Faults:
@@ -70,7 +73,7 @@ async def test_a_lost_reply_to_the_commit(cluster, database, monkeypatch):
 
 async def test_an_outage_before_the_commit_is_an_ordinary_error(cluster, lite, faults):
     faults.is_down, run = True, Deploys(cluster)
-    await run.deploy(book_or_give_up, lite.engine)
+    await run.deploy(book_or_give_up, lite.engine, seconds=OUTAGE_S)
     assert (await run.result(), lite.texts()) == ("not booked", [])
 
 
@@ -115,11 +118,6 @@ async def removed(ctx, engine):
     return 0
 
 
-async def moved(ctx, engine):
-    await ctx.step(len, "a new step")
-    return await transaction(ctx, engine, book, "tea")
-
-
 @pytest.mark.parametrize("has_failed_before", [False, True])
 @pytest.mark.parametrize("edited", [other_argument, renamed, removed])
 async def test_an_edit_parks_a_run_whose_commit_is_not_recorded(
@@ -128,19 +126,19 @@ async def test_an_edit_parks_a_run_whose_commit_is_not_recorded(
     run = Deploys(cluster)
     faults.is_down = has_failed_before
     faults.after_commit.append(faults.go_down)
-    await run.deploy(original, lite.engine, seconds=300)
+    await run.deploy(original, lite.engine, seconds=OUTAGE_S)
     if has_failed_before:
         assert lite.texts() == []
         faults.is_down = False
         await run.tasks.retry(run.task.task_id)
-        await cluster.advance(300)
+        await cluster.advance(OUTAGE_S)
     assert lite.texts() == ["tea"]
     faults.is_down = False
     await run.deploy(edited, lite.engine)
     await run.tasks.retry(run.task.task_id)
     await cluster.advance(30)
     assert "'book'" in await run.parked()
-    await run.deploy(moved, lite.engine)
+    await run.deploy(original, lite.engine)
     assert (await run.result(), lite.texts()) == (1, ["tea"])
 
 
@@ -166,20 +164,20 @@ async def test_a_varying_argument_parks_the_run(cluster, lite, faults):
         return await transaction(ctx, engine, book, str(cluster.now))
 
     run = Deploys(cluster)
-    await die_in_doubt(run, faults, with_time, lite.engine)
+    faults.after_commit.append(faults.go_down)
+    await run.deploy(with_time, lite.engine)
     faults.is_down = False
-    await run.tasks.retry(run.task.task_id)
     await cluster.advance(30)
     assert "'book'" in await run.parked()
     assert len(lite.texts()) == 1
 
 
 async def test_a_retry_from_an_entry_does_not_repeat_it_but_a_fork_does(cluster, lite):
-    agent, answers = Agent(), ["bad", "good", "good"]
+    agent, ANSWERS[:] = Agent(), ["bad", "good", "good"]
 
     @agent.task(retry=Retry(1))
     async def work(ctx: Context) -> int:
-        answer = await ctx.step(lambda: answers.pop(0))
+        answer = await ctx.step(lambda: ANSWERS.pop(0), key="answer")
         number = await transaction(ctx, lite.engine, book, "tea")
         assert answer == "good"
         return number
@@ -200,6 +198,7 @@ async def test_a_retry_from_an_entry_does_not_repeat_it_but_a_fork_does(cluster,
 # ---- timeouts
 
 
+@service
 class Impatient:
     """A handler whose timeout expires when the test says so, and which is then replayed."""
 
@@ -293,12 +292,11 @@ async def test_a_timeout_while_the_outcome_is_recorded_comes_too_late(cluster, l
 async def test_a_failure_fences_the_earlier_holder(cluster, postgresql, monkeypatch):
     """The first worker stops before its marker, and its clock and heartbeats tell it nothing."""
     monkeypatch.setattr(Execution, "check_cancelled", lambda _: None)
-    agent, loop, tries = Agent(), asyncio.get_running_loop(), []
+    agent, loop = Agent(), asyncio.get_running_loop()
     has_stopped, may_continue, has_ended = asyncio.Event(), threading.Event(), asyncio.Event()
 
     def book_if_open(session) -> int:
-        tries.append(None)
-        if len(tries) > 1:
+        if has_stopped.is_set():
             raise ValueError("closed")
         number = book(session, "tea")
         loop.call_soon_threadsafe(has_stopped.set)
@@ -307,12 +305,13 @@ async def test_a_failure_fences_the_earlier_holder(cluster, postgresql, monkeypa
 
     @agent.task()
     def work(ctx: TaskContext) -> str:
+        is_first = not has_stopped.is_set()
         try:
             return str(transaction(ctx, postgresql.engine, book_if_open))
         except ValueError:
             return "not booked"
         finally:
-            if ctx.attempt == 1:
+            if is_first:
                 loop.call_soon_threadsafe(has_ended.set)
 
     workers = cluster.work(agent)

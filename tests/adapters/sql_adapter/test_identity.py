@@ -6,7 +6,7 @@ import pytest
 
 from agentnode import TaskFailedError
 from coord.integrations.sql import transaction
-from tests.adapters.sql_adapter.test_doubt import Faults
+from tests.adapters.sql_adapter.test_doubt import OUTAGE_S, Faults
 from tests.adapters.sql_adapter.test_lost_writes import commit_without_record, resume
 from tests.support.databases import book, sqlite
 from tests.support.deploys import Deploys
@@ -46,7 +46,7 @@ async def test_a_key_with_other_arguments_parks_the_run(
         deploys = await commit_without_record(cluster, lite, monkeypatch, handle, "tea")
         await resume(deploys, handle, lite.engine, "jam")
     await deploys.signal()
-    assert "'booking' has other arguments" in await deploys.parked()
+    assert "'booking' has another value" in await deploys.parked()
     await deploys.resolve(keep=True)
     assert (await deploys.result(), lite.texts()) == (1, ["tea"])
 
@@ -57,6 +57,8 @@ async def test_a_key_belongs_to_the_arguments_of_its_last_try(cluster, lite, mon
     await deploys.deploy(keyed, lite.engine, None)  # violates a constraint
     faults.after_commit.append(faults.go_down)
     await resume(deploys, keyed, lite.engine, "tea")
+    await deploys.resolve(rerun=True)
+    await cluster.advance(OUTAGE_S)
     faults.is_down = False
     await resume(deploys, keyed, lite.engine, last)
     assert (bool(await deploys.parked()), lite.texts()) == (last is None, ["tea"])
@@ -91,20 +93,25 @@ async def other_owners(ctx, engines):
 
 async def other_captured_objects(ctx, engines):
     for shelves in [Shelf("a")], [Shelf("b")]:
-        await transaction(ctx, engines[0], lambda session: [shelves[0].save(session)])  # noqa: B023
+        await transaction(ctx, engines[0], lambda db: [shelves[0].save(db)], key="save")  # noqa: B023
 
 
-@pytest.mark.parametrize(
-    "handle",
-    [
-        other_arguments,
-        other_engines,
-        other_engines_with_one_key,
-        other_owners,
-        other_captured_objects,
-    ],
-)
-async def test_calls_that_a_replay_could_confuse_are_refused(cluster, lite, second, handle):
+OTHER_DATA = [other_arguments, other_owners, other_captured_objects]
+
+
+@pytest.mark.parametrize("handle", OTHER_DATA)
+async def test_calls_with_other_data_both_run(cluster, lite, handle):
+    deploys = Deploys(cluster)
+    await deploys.deploy(handle, [lite.engine])
+    assert (await deploys.result(), lite.texts()) == (None, ["a", "b"])
+
+
+@pytest.mark.parametrize("handle", [other_engines, other_engines_with_one_key, *OTHER_DATA])
+async def test_calls_that_a_replay_could_confuse_are_refused(
+    cluster, lite, second, handle, request
+):
+    if handle in OTHER_DATA:
+        request.getfixturevalue("legacy_journal")
     deploys = Deploys(cluster)
     await deploys.deploy(handle, (lite.engine, second.engine))
     with pytest.raises(TaskFailedError, match="Give each call its own key"):
@@ -117,15 +124,16 @@ async def test_equal_calls_are_not_refused(cluster, lite):
         shelf = Shelf("a")
         for _ in range(2):
             engine = lite.engine.execution_options(isolation_level="SERIALIZABLE")
-            await transaction(ctx, engine, lambda session: [shelf.save(session)])
-            await transaction(ctx, engine, book, "b", key="once")
+            await transaction(ctx, engine, lambda session: [shelf.save(session)], key="shelf")
+            await transaction(ctx, engine, book, "b", key="booking")
 
     deploys = Deploys(cluster)
     await deploys.deploy(handle)
-    assert (await deploys.result(), lite.texts()) == (None, ["a", "b", "a"])
+    assert (await deploys.result(), lite.texts()) == (None, ["a", "b"] * 2)
 
 
-async def test_calls_from_two_lines_keep_their_keys(cluster, lite, second, monkeypatch):
+@pytest.mark.usefixtures("legacy_journal")
+async def test_calls_from_two_lines_keep_their_legacy_keys(cluster, lite, second, monkeypatch):
     async def handle(ctx, engine, delays):
         async def here():
             await asyncio.sleep(delays[0])

@@ -1,6 +1,7 @@
 """Ordinary functions and handlers whose writes could be lost, repeated or misreported."""
 
 import asyncio
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 import pytest
@@ -25,7 +26,7 @@ def generator(session):
         yield book(session, text)
 
 
-def lazy_member(session):
+def lazy_member(session) -> dict[str, Iterable[int]]:
     return {"numbers": (book(session, text) for text in "ab")}
 
 
@@ -130,7 +131,7 @@ async def test_replay_and_check_do_not_connect(cluster, lite):
     task_id = (await work.submit()).task_id
     await cluster.advance(30)
     sa.event.listen(lite.engine, "checkout", lambda *_: connections.append(None))
-    for texts, verdict in (["tea"], "continue"), (["jam"], "parked"), (["tea", "jam"], "undecided"):
+    for texts, verdict in (["tea"], "continue"), (["jam"], "parked"), (["tea", "jam"], "parked"):
         agent, _ = version(*texts)
         report = await replayed(cluster.client, agent, task_id)
         assert ("Match" if verdict == "continue" else "Difference") in report
@@ -165,12 +166,12 @@ def pop_all(session, texts):
 
 async def outer_object(ctx, engine):
     row = Booking(text="tea")
-    await transaction(ctx, engine, lambda session: session.add(row))
+    await transaction(ctx, engine, lambda session: session.add(row), key="add")
 
 
 async def iterator(ctx, engine):
     lines = iter(["tea"])
-    await transaction(ctx, engine, lambda session: book_all(session, lines))
+    await transaction(ctx, engine, lambda session: book_all(session, lines), key="all")
 
 
 async def emptied_in_a_branch(ctx, engine):
@@ -186,8 +187,10 @@ async def emptied_in_a_branch(ctx, engine):
     ],
 )
 async def test_a_second_try_does_not_succeed_with_used_values(
-    cluster, database, conflict, handle, error
+    cluster, database, conflict, handle, error, request
 ):
+    if handle is not outer_object:  # a new run is refused before its second try
+        request.getfixturevalue("legacy_journal")
     deploys = Deploys(cluster)
     await deploys.deploy(handle, database.engine)
     with pytest.raises(TaskFailedError, match=error):
@@ -200,22 +203,31 @@ async def test_a_second_try_does_not_succeed_with_used_values(
 async def test_a_committed_object_can_be_written_again(cluster, lite):
     async def handle(ctx):
         row = Booking(text="tea")
-        await transaction(ctx, lite.engine, lambda session: session.add(row))
+        await transaction(ctx, lite.engine, lambda session: session.add(row), key="add")
         row.text = "jam"
-        await transaction(ctx, lite.engine, lambda session: session.add(row))
+        await transaction(ctx, lite.engine, lambda session: session.add(row), key="add")
 
     deploys = Deploys(cluster)
     await deploys.deploy(handle)
     assert (await deploys.result(), lite.texts()) == (None, ["jam"])
 
 
-async def test_a_changed_argument_is_refused(cluster, lite):
-    async def handle(ctx):
-        await transaction(ctx, lite.engine, pop_all, ["tea"])
+async def emptied(ctx, engine):
+    await transaction(ctx, engine, pop_all, ["tea"])
 
+
+@pytest.mark.parametrize(
+    ("handle", "error"),
+    [
+        (emptied, "changed its argument 'texts'"),
+        (emptied_in_a_branch, "changed its argument 'texts'"),
+        (iterator, "includes an iterator"),
+    ],
+)
+async def test_a_changed_argument_is_refused(cluster, lite, handle, error):
     deploys = Deploys(cluster)
-    await deploys.deploy(handle)
-    with pytest.raises(TaskFailedError, match="changed 'texts'"):
+    await deploys.deploy(handle, lite.engine)
+    with pytest.raises(TaskFailedError, match=error):
         await deploys.result()
     assert lite.texts() == []
 
@@ -242,14 +254,14 @@ async def resume(deploys, body, *settings):
 async def in_branches(ctx, engine, order):
     async def one(text):
         await asyncio.sleep(order.index(text) * 300)
-        await transaction(ctx, engine, lambda session: book(session, text))
+        await transaction(ctx, engine, lambda session: book(session, text), key="book")
 
     await asyncio.gather(one("a"), one("b"))
 
 
 async def in_a_loop(ctx, engine, order):
     for text in order:
-        await transaction(ctx, engine, lambda session: book(session, text))  # noqa: B023
+        await transaction(ctx, engine, lambda session: book(session, text), key="book")  # noqa: B023
 
 
 @dataclass

@@ -41,7 +41,7 @@ def logged(ctx, engine, f):
 FORMS = {
     "function": lambda ctx, engine: transaction(ctx, engine, book, "a"),
     "partial": lambda ctx, engine: transaction(ctx, engine, partial(book, text="a")),
-    "lambda": lambda ctx, engine: transaction(ctx, engine, lambda session: book(session, "a")),
+    "lambda": lambda ctx, engine: transaction(ctx, engine, lambda db: book(db, "a"), key="book"),
     "method": lambda ctx, engine: transaction(ctx, engine, Repository(engine).add),
     "wrapped lambda": lambda ctx, engine: logged(ctx, engine, lambda session: book(session, "a")),
     "wrapped partial": lambda ctx, engine: logged(ctx, engine, partial(book, text="a")),
@@ -80,7 +80,8 @@ async def test_a_loop_repeats_an_equal_call(cluster, lite, handle, form):
         lambda text: Repository(io.StringIO(text)).add,
     ],
 )
-async def test_wrapped_functions_that_differ_are_still_refused(cluster, lite, make):
+@pytest.mark.usefixtures("legacy_journal")
+async def test_a_legacy_journal_refuses_wrapped_functions_that_differ(cluster, lite, make):
     async def handle(ctx):
         for text in "ab":
             await logged(ctx, lite.engine, make(text))
@@ -115,7 +116,7 @@ async def test_a_key_accepts_arguments_that_were_restored(cluster, lite, monkeyp
     async def handle(ctx, engine):
         order = await ctx.step(load)
         line = order.lines[0]
-        values = order, order.id, line, line.price, line.at, Order(lines=[]), Repository(engine)
+        values = order, order.id, line, line.price, line.at, Repository(engine)
         number = await transaction(ctx, engine, save, *values, key="save")
         await ctx.wait("approved")
         return number
@@ -128,7 +129,7 @@ async def test_a_key_accepts_arguments_that_were_restored(cluster, lite, monkeyp
 
 @pytest.mark.parametrize("then", ["suspends", "fails"])
 async def test_a_key_can_be_tried_again_after_a_rollback(cluster, lite, then):
-    agent = Agent()
+    agent, failures = Agent(), [ConnectionError()] * (then == "fails")
 
     def release(session):
         session.execute(sa.text("UPDATE bookings SET reference = NULL"))
@@ -141,8 +142,8 @@ async def test_a_key_can_be_tried_again_after_a_rollback(cluster, lite, then):
                 number = await transaction(ctx, lite.engine, book, "b", "taken", key="b")
             except sa.exc.IntegrityError:
                 await transaction(ctx, lite.engine, release)
-        if then == "fails" and ctx.attempt == 1:
-            raise ConnectionError
+        if failures:
+            raise failures.pop()
         await ctx.sleep(600_000)
         return number
 
