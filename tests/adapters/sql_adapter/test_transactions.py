@@ -1,6 +1,7 @@
 """What `transaction` commits, as another connection to the database sees it."""
 
 import asyncio
+import contextvars
 import dataclasses
 import threading
 from datetime import UTC, datetime
@@ -11,23 +12,30 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import sessionmaker
 
-from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError, current_context
+from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError, current_context, service
 from coord.integrations.sql import transaction
 from coord.testing import LocalCluster
 from tests.support.databases import Booking, book
 
 pytestmark = pytest.mark.slow
 
+calls = []
 
-async def run(cluster, engine, f, *args, plain=False, attempts=1):
+
+@pytest.fixture(autouse=True)
+def _no_calls():
+    calls.clear()
+
+
+async def run(cluster, engine, f, *args, plain=False, attempts=1, key=None):
     """Return the result of a task that makes one transaction."""
     agent = Agent()
 
     async def in_coroutine(ctx: Context):
-        return await transaction(ctx, engine, f, *args)
+        return await transaction(ctx, engine, f, *args, key=key)
 
     def in_thread(ctx: TaskContext):
-        return transaction(ctx, engine, f, *args)
+        return transaction(ctx, engine, f, *args, key=key)
 
     task = agent.task(name="work", retry=Retry(attempts))(in_thread if plain else in_coroutine)
     async with cluster.work(agent):
@@ -76,9 +84,10 @@ async def test_a_blocking_engine_stays_off_the_event_loop(cluster, database, pla
 async def test_an_async_engine_runs_both_kinds_of_function(cluster, async_database, async_engine):
     async def book_async(session, text: str, *, fails: bool = False) -> str:
         session.add(Booking(text=text))
-        await session.commit()
+        await session.flush()
         if fails:
             raise ValueError(text)
+        await session.commit()
         return type(session).__name__
 
     agent = Agent()
@@ -98,7 +107,7 @@ async def test_an_async_engine_runs_both_kinds_of_function(cluster, async_databa
 
 
 async def test_the_row_is_stored_under_the_idempotency_key(cluster, lite):
-    key = await run(cluster, lite.engine, lambda _: current_context().idempotency_key)
+    key = await run(cluster, lite.engine, lambda _: current_context().idempotency_key, key="read")
     assert lite.execute("SELECT idempotency_key FROM coord_transactions") == [(key,)]
 
 
@@ -111,7 +120,7 @@ async def test_a_direct_call_needs_no_cluster(lite):
 
 
 async def test_a_caught_database_error_is_rolled_back_and_replayed(cluster, database):
-    agent, calls = Agent(), []
+    agent = Agent()
 
     def book_twice(session) -> None:
         calls.append(book(session, "tea", "same"))
@@ -129,8 +138,6 @@ async def test_a_caught_database_error_is_rolled_back_and_replayed(cluster, data
 
 
 async def test_the_session_commits_and_rolls_back_inside_the_transaction(cluster, database):
-    tries = []
-
     def f(session) -> None:
         with session.begin():
             book(session, "tea")
@@ -138,11 +145,14 @@ async def test_the_session_commits_and_rolls_back_inside_the_transaction(cluster
         session.rollback()
         session.add(Booking(text="jam"))
         session.commit()
-        tries.append(None)
-        if len(tries) == 1:
+        calls.append(None)
+        if len(calls) == 1:
             raise ValueError("after the commit")
 
-    await run(cluster, database.engine, f, attempts=2)
+    with pytest.raises(TaskFailedError, match="all its writes were rolled back"):
+        await run(cluster, database.engine, f)
+    assert database.texts() == []
+    await run(cluster, database.engine, f)
     assert database.texts() == ["tea", "jam"]
 
 
@@ -274,27 +284,28 @@ async def run_together(cluster, engine, f, count=2):
 
     @agent.task(retry=Retry(1))
     async def work(ctx: Context, number: int):
-        return await transaction(ctx, engine, f, number)
+        return await transaction(ctx, engine, f, number, key="together")
 
     cluster.work(agent, slots=count)
     handles = await asyncio.gather(*map(work.submit, range(count)))
     return await asyncio.gather(*[one.result() for one in handles])
 
 
-def meeting():
-    """Return a function at whose first two calls two threads wait for each other."""
-    barrier, tickets = threading.Barrier(2, timeout=60), [None, None]
+@service
+class Meeting:
+    """At its first two calls, two threads wait for each other."""
 
-    def meet() -> None:
-        if tickets:
-            tickets.pop()
-            barrier.wait()
+    def __init__(self) -> None:
+        self.barrier, self.tickets = threading.Barrier(2, timeout=60), [None, None]
 
-    return meet
+    def __call__(self) -> None:
+        if self.tickets:
+            self.tickets.pop()
+            self.barrier.wait()
 
 
 async def test_a_serialization_failure_is_retried(cluster, database):
-    meet, calls = meeting(), []
+    meet = Meeting()
 
     def take_next_number(session, _) -> int:
         calls.append(number := session.scalar(sa.select(sa.func.count(Booking.id))))
@@ -303,14 +314,14 @@ async def test_a_serialization_failure_is_retried(cluster, database):
         return number
 
     engine = database.engine.execution_options(isolation_level="SERIALIZABLE")
-    await run(cluster, engine, lambda _: None)  # creates the table
+    await run(cluster, engine, lambda _: None, key="nothing")  # creates the table
     assert sorted(await run_together(cluster, engine, take_next_number)) == [0, 1]
     assert calls[:2] == [0, 0]
     assert database.texts() == ["0", "1"]
 
 
 async def test_a_deadlock_is_retried(cluster, postgresql):
-    meet, calls = meeting(), []
+    meet = Meeting()
 
     def lock_both(session, number: int) -> None:
         calls.append(book(session, str(number)))
@@ -324,7 +335,7 @@ async def test_a_deadlock_is_retried(cluster, postgresql):
 
 
 async def test_two_workers_create_the_table_at_once(cluster, postgresql):
-    meet = meeting()
+    meet = Meeting()
 
     @sa.event.listens_for(postgresql.engine, "before_cursor_execute")
     def before(connection, cursor, statement, *_):
@@ -337,13 +348,17 @@ async def test_two_workers_create_the_table_at_once(cluster, postgresql):
 
 @pytest.mark.parametrize("loser", ["succeeds", "violates a constraint", "raises"])
 async def test_the_loser_of_a_race_gets_the_outcome_of_the_winner(cluster, database, loser):
-    def f(session) -> str:
+    def win(key: str) -> None:
         database.execute("INSERT INTO bookings (id, text, reference) VALUES (9, 'winner', 'r')")
         database.execute(
             "INSERT INTO coord_transactions VALUES (:key, '', '', 't1', 0, 1, 0, :outcome)",
-            key=current_context().idempotency_key,
+            key=key,
             outcome=b'"winner"',
         )
+
+    def f(session) -> str:
+        # The winner is another worker, so it has a context of its own.
+        contextvars.Context().run(win, current_context().idempotency_key)
         if loser == "raises":
             raise ValueError("already booked")
         book(session, "loser", None if loser == "succeeds" else "r")
