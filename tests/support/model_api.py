@@ -8,6 +8,8 @@ from typing import Any
 import httpx2
 import openai
 
+from agentnode import service
+
 BASE_URL = "http://127.0.0.1:9/v1"  # never connected to
 USAGE = {"prompt_tokens": 100, "completion_tokens": 20, "total_tokens": 120}
 
@@ -22,6 +24,7 @@ def rate_limited(seconds: int) -> httpx2.Response:
     return httpx2.Response(429, headers={"retry-after": str(seconds)}, json={"error": error})
 
 
+@service
 class ChatApi:
     """Answers chat completions in turn, each with a response or with the words of a text."""
 

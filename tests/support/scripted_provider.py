@@ -10,12 +10,13 @@ from typing import Any
 import httpx2
 import openai
 
-from agentnode import Agent
+from agentnode import Agent, service
 from tests.support.model_api import BASE_URL
 from tests.support.model_ways import Ways
 from tests.support.provider_formats import respond
 
 
+@service
 class Provider:
     """Treats its requests as the script says, and further ones as its last entry: "ok", "hang",
     "timeout", "refuse", "drop" (the connection), "cut" (it in the body), an HTTP status, or a

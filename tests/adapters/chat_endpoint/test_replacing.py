@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from agentnode import Agent, Context, Node, PermanentError, Result, Retry, minutes
+from agentnode import Agent, Context, Node, PermanentError, Result, Retry, minutes, service
 from coord.client import TaskState, UnavailableError
 from coord.integrations.chat import call_tool, chat_app, chat_task
 from coord.integrations.chat.conversation import Conversation
@@ -14,6 +14,7 @@ from tests.support.chat import Site, only_ada
 pytestmark = pytest.mark.slow
 
 
+@service
 class Desk:
     """A chat whose message selects what it does, and a ledger of what has run."""
 
@@ -168,16 +169,21 @@ async def test_retry_continues_a_failed_turn(desk, text, broken, ran):
     assert desk.ran == [*ran, "model"]
 
 
+paid = []
+
+
 async def test_retry_joins_a_parked_turn(cluster):
     def deploy(item):
         @chat_task(agent := Agent(), conversations="reply", user_approvals=["buy"])
         async def reply(ctx, turn):
             await ctx.once(paid.append, "fee", key="pay")
-            return await ctx.approve("buy", await ctx.step(lambda item: item.upper(), item))
+            return await ctx.approve(
+                "buy", await ctx.step(lambda item: item.upper(), item, key="shout")
+            )
 
         return Site(reply), cluster.work(agent)
 
-    paid = []
+    paid.clear()
     site, workers = deploy("tea")
     task_id = task_of(await site.say("go", "m1"))
     await workers.stop()

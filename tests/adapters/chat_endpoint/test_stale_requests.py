@@ -11,12 +11,17 @@ from tests.support.chat import Site
 pytestmark = pytest.mark.slow
 
 
+runs = []
+
+
+async def mail(text: str) -> None:
+    runs.append(text)
+
+
 @pytest.fixture
 async def site(cluster):
-    agent, runs = Agent(), []
-
-    async def mail(text: str) -> None:
-        runs.append(text)
+    agent = Agent()
+    runs.clear()
 
     @chat_task(agent, conversations="reply", user_approvals=["buy"])
     async def reply(ctx: Context, turn: Turn) -> str:

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from agentnode import Agent, days, minutes
+from agentnode import Agent, days, minutes, service
 from coord.client import TaskState, UnavailableError
 from coord.client.topics.topics import Topics
 from coord.client.topics.types import NewMessage
@@ -23,6 +23,7 @@ PDF = Upload("application/pdf", b"%PDF-1.7", "b.pdf")
 TOPIC = "chat/reply/ada"
 
 
+@service
 class Chat:
     """A chat whose handler keeps its prompts, and summarizes when it is told to."""
 

@@ -29,11 +29,15 @@ TEXTS = "secret street", "private summary", b64encode(b"secret scan ").decode().
 agent = Agent(queue="erasure", record_inputs=True)
 
 
+async def summarize(messages) -> str:
+    return "a private summary"
+
+
 @chat_task(agent, conversations="reply", user_approvals=["buy"], labels={"user": "ada"})
 async def reply(ctx, turn):
     match turn.conversation.partition("-")[2].removesuffix("-2"):
         case "plain":
-            await turn.summarize(lambda messages: "a private summary", keep=0)
+            await turn.summarize(summarize, keep=0)
             return turn.text
         case "thread":
             await turn.run(ASSISTANTS["langgraph"], thread_id=turn.conversation)

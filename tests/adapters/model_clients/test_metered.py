@@ -120,7 +120,13 @@ async def test_httpx_is_observed_like_httpx2(way: str) -> None:
 
 @pytest.mark.parametrize("way", WAYS)
 async def test_an_outage_costs_nothing(way: str) -> None:
-    seen = await ask(Provider(503, "refuse").ways(), way, attempts=2)
+    ways = Provider(503, "refuse").ways()
+
+    async def impatient(ctx: Context) -> str:
+        with ctx.retrying(Retry(1)):
+            return await ways.ask(ctx, way, "Hi")
+
+    seen = await run(impatient, attempts=2)
     assert isinstance(seen.result, TaskFailedError)
     assert (seen.calls, seen.spent, seen.rejected) == ([], 0, 2)
 
@@ -449,9 +455,13 @@ async def test_outside_a_handler_nothing_changes() -> None:
 
 async def test_other_requests_of_a_client_are_not_calls() -> None:
     ways = Provider(lambda _: [b'{"input_tokens": 5}']).ways()
-    count = ways.claude.messages.count_tokens
-    seen = await in_step(lambda _: count(model=CLAUDE, messages=QUESTION["messages"]))
-    assert (seen.result["input_tokens"], seen.calls) == (5, [])
+
+    async def count(_: Context) -> int:
+        request = {"model": CLAUDE, "messages": QUESTION["messages"]}
+        return (await ways.claude.messages.count_tokens(**request)).input_tokens
+
+    seen = await in_step(count)
+    assert (seen.result, seen.calls) == (5, [])
 
 
 async def test_a_google_client_and_its_copy_do_not_close_each_other() -> None:

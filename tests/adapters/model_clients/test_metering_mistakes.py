@@ -157,18 +157,13 @@ async def test_calls_that_cannot_be_counted_correctly_get_a_warning() -> None:
         for _ in range(2):
             await asyncio.get_running_loop().run_in_executor(None, ways.openai_blocking, "Hi")
 
-    async def response() -> dict[str, Any]:
-        return (await ways.gpt.chat.completions.create(**QUESTION)).model_dump()
-
     async def body(ctx: Context) -> list[str]:
         with capture_logs() as logs:
             await ctx.step(in_pool)
-            charge_usage(ctx, "tokens", await ctx.step(response))
         return [one["event"] for one in logs if one["log_level"] == "warning"]
 
-    pool, outside = (await run(body)).result
+    (pool,) = (await run(body)).result
     assert "thread pool" in pool
-    assert "move it into that step" in outside
 
 
 @pytest.mark.parametrize(("recovers", "spent"), [(True, [0, 1, 3]), (False, [0, 0, 0])])

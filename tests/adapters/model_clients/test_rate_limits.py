@@ -100,12 +100,10 @@ async def test_the_guide_waits_out_rate_limits_and_charges(monkeypatch: pytest.M
 
 
 async def test_a_replayed_rate_limit_is_still_an_overload() -> None:
-    agent, apis = Agent(), []
+    agent, apis = Agent(), [None]
 
     async def ask() -> str:
-        return (
-            (await apis[-1].client.chat.completions.create(**QUESTION)).choices[0].message.content
-        )
+        return (await apis[0].client.chat.completions.create(**QUESTION)).choices[0].message.content
 
     @agent.task()
     async def outside_the_step(ctx: Context) -> str:
@@ -113,7 +111,7 @@ async def test_a_replayed_rate_limit_is_still_an_overload() -> None:
             return await ctx.step(ask)
 
     async def scenario(cluster: LocalCluster) -> None:
-        apis.append(ChatApi(rate_limited(5), "Hello", "Hello"))
+        apis[0] = ChatApi(rate_limited(5), "Hello", "Hello")
         cluster.work(agent)
         assert await (await outside_the_step.submit()).result() == "Hello"
 

@@ -18,7 +18,7 @@ from openai.types.responses import ParsedResponse, Response
 from pydantic import BaseModel, TypeAdapter
 from pydantic_core import to_json
 
-from agentnode import Agent, Context, Retry
+from agentnode import Agent, Context, Retry, TaskFailedError
 from coord.client.serializer.typed import ValueType
 from coord.client.values import data_of
 from coord.testing import LocalCluster
@@ -125,9 +125,13 @@ CASES = {
 }
 
 
+paid = []
+
+
 async def observe(returns, request):
     """Return what the client returned, and what a step, an effect and a child gave in each run."""
-    agent, paid, seen = Agent(), [], []
+    agent, seen = Agent(), []
+    paid.clear()
 
     async def ask():
         paid.append(await request())
@@ -149,7 +153,7 @@ async def observe(returns, request):
     assert len(paid) == 3
     assert len(seen) == 2
     assert seen[0] == seen[1]
-    return paid, seen[0]
+    return list(paid), seen[0]
 
 
 # The schema of a response is costly, and a case with a new item has the known items too.
@@ -169,9 +173,9 @@ async def test_every_run_sees_what_the_client_returned(case):
 
 
 @pytest.mark.parametrize("case", [one for one in CASES if "parsed" in one])
-async def test_without_an_annotation_a_response_is_its_json(case):
-    paid, seen = await observe(None, CASES[case][1])
-    assert seen == json.loads(to_json(paid))
+async def test_a_response_without_an_annotation_is_refused(case):
+    with pytest.raises(TaskFailedError, match="Annotate the return type"):
+        await observe(None, CASES[case][1])
 
 
 @pytest.mark.parametrize(
