@@ -69,6 +69,7 @@ PROBED = {
     *("_active_task_registry", "_adaptive", "_instructions", "_output_validators"),
     *("_system_prompts", "_check_command_form", "_start_dir", "_program_error_result"),
     *("_wait_and_collect_output", "_raise_command_timeout", "_host"),
+    *("_already_attempted", "_remaining"),
     *(name.rpartition(".")[2] for names in INTERNALS.values() for name in names),
 }
 STANDARD = {"_asdict", "_fields", "_field_defaults", "_getframe", "_make", "_replace", "_target"}

@@ -43,7 +43,7 @@ async def test_pydantic_ai() -> None:
         await agent.run("When?")
 
     assert await shown(handler) == (
-        ["model", "tool", "model"],
+        ["model", "tool", "model", "step"],  # the last one records the messages' timestamps
         ["user When?", 'assistant look_up {"order": 0}', "tool look_up shipped", "assistant Soon."],
     )
 

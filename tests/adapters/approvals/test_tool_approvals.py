@@ -191,6 +191,7 @@ async def test_a_deploy_parks_a_pydantic_run_until_a_rollback(cluster, case):
     desk.tools, before = new, (list(desk.asked), list(desk.ran))
     assert "continue" not in (await checked(cluster.client, desk.app)).counts
     await desk.answer(False)
+    await cluster.advance(hours=1)  # a replay stalls first if two calls share the request
     assert (await desk.handle.info()).parked
     assert (desk.asked, desk.ran) == before
     desk.tools = old

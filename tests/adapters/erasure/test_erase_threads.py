@@ -275,6 +275,7 @@ async def test_old_conversations(cluster, as_released):
 
 
 @pytest.mark.parametrize("minutes", [0, 2])
+@pytest.mark.usefixtures("legacy_journal")
 async def test_old_named_threads_are_found_through_journals(cluster, as_released, minutes):
     await run(cluster, "annika", "cancelled", name="x")
     await run(cluster, "annika", kind="agent", name="y")

@@ -72,9 +72,22 @@ async def test_a_lost_reply_to_the_commit(cluster, database, monkeypatch):
 
 
 async def test_an_outage_before_the_commit_is_an_ordinary_error(cluster, lite, faults):
+    async def impatient(ctx, engine):
+        with ctx.retrying(Retry(1)):
+            return await book_or_give_up(ctx, engine)
+
+    faults.is_down, run = True, Deploys(cluster)
+    await run.deploy(impatient, lite.engine)
+    assert (await run.result(), lite.texts()) == ("not booked", [])
+
+
+async def test_a_run_that_has_suspended_for_an_outage_cannot_rule_out_a_commit(
+    cluster, lite, faults
+):
     faults.is_down, run = True, Deploys(cluster)
     await run.deploy(book_or_give_up, lite.engine, seconds=OUTAGE_S)
-    assert (await run.result(), lite.texts()) == ("not booked", [])
+    with pytest.raises(TaskFailedError, match="cannot determine"):
+        await run.result()
 
 
 async def die_in_doubt(run, faults, body, *settings):

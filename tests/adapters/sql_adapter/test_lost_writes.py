@@ -186,11 +186,10 @@ async def emptied_in_a_branch(ctx, engine):
         (emptied_in_a_branch, "used up 'texts'"),
     ],
 )
+@pytest.mark.usefixtures("legacy_journal")  # a new run is refused before its second try
 async def test_a_second_try_does_not_succeed_with_used_values(
-    cluster, database, conflict, handle, error, request
+    cluster, database, conflict, handle, error
 ):
-    if handle is not outer_object:  # a new run is refused before its second try
-        request.getfixturevalue("legacy_journal")
     deploys = Deploys(cluster)
     await deploys.deploy(handle, database.engine)
     with pytest.raises(TaskFailedError, match=error):
@@ -200,6 +199,7 @@ async def test_a_second_try_does_not_succeed_with_used_values(
     assert database.texts() == ["tea"]
 
 
+@pytest.mark.usefixtures("legacy_journal")
 async def test_a_committed_object_can_be_written_again(cluster, lite):
     async def handle(ctx):
         row = Booking(text="tea")
@@ -222,6 +222,7 @@ async def emptied(ctx, engine):
         (emptied, "changed its argument 'texts'"),
         (emptied_in_a_branch, "changed its argument 'texts'"),
         (iterator, "includes an iterator"),
+        (outer_object, "changed the captured variable 'row'"),
     ],
 )
 async def test_a_changed_argument_is_refused(cluster, lite, handle, error):
@@ -281,6 +282,7 @@ async def as_methods(ctx, engine, order):
 async def test_closures_in_another_order_keep_their_keys(cluster, lite, monkeypatch, handle):
     deploys = await commit_without_record(cluster, lite, monkeypatch, handle, "ab")
     await resume(deploys, handle, lite.engine, "ba")
+    await cluster.advance(hours=1)  # each replay waits longer for the branch that has committed
     assert lite.texts() == (["a"] if await deploys.parked() else ["a", "b"])
 
 

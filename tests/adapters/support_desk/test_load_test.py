@@ -144,9 +144,10 @@ async def test_a_planted_bug_fails_the_run(
 
 
 async def test_a_rejected_refund_that_is_paid_fails_the_run(run: Run) -> None:
-    refuses = "WaitTimeoutError:\n            return None"
-    assert SOURCE.count(refuses) == 1
-    report = await run(9, SOURCE.replace(refuses, "WaitTimeoutError:\n            pass"))
+    refuses, asks = "WaitTimeoutError:\n            return None", "> APPROVAL_LIMIT:"
+    assert SOURCE.count(refuses) == SOURCE.count(asks) == 1
+    source = SOURCE.replace(refuses, "WaitTimeoutError:\n            pass")
+    report = await run(9, source.replace(asks, "> 0:"))  # so a higher limit parks nothing
     assert "order 90 was refunded without an approval" in report.wrong_refunds()
 
 
