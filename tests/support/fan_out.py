@@ -6,13 +6,14 @@ import asyncio
 import json
 from collections import Counter
 
-from agentnode import Agent, Context, Node, Retry
+from agentnode import Agent, Context, Node, Retry, service
 from coord.integrations.usage import charge_usage
 
 TOPICS = [f"topic {number}" for number in range(20)]
 ANSWERS = [f"notes on {topic}" for topic in TOPICS]
 
 
+@service
 class FanOut:
     """The model's next reply about each topic in `malformed` is cut off, and the tool fails for
     those in `down`. With `notifies`, an effect precedes the parsing of the reply."""
