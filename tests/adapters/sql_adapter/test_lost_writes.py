@@ -205,7 +205,7 @@ async def test_a_committed_object_can_be_written_again(cluster, lite):
         row = Booking(text="tea")
         await transaction(ctx, lite.engine, lambda session: session.add(row), key="add")
         row.text = "jam"
-        await transaction(ctx, lite.engine, lambda session: session.add(row), key="add")
+        await transaction(ctx, lite.engine, lambda session: session.add(row), key="update")
 
     deploys = Deploys(cluster)
     await deploys.deploy(handle)
@@ -282,7 +282,7 @@ async def as_methods(ctx, engine, order):
 async def test_closures_in_another_order_keep_their_keys(cluster, lite, monkeypatch, handle):
     deploys = await commit_without_record(cluster, lite, monkeypatch, handle, "ab")
     await resume(deploys, handle, lite.engine, "ba")
-    await cluster.advance(hours=1)  # each replay waits longer for the branch that has committed
+    await cluster.advance(minutes=30)  # each replay waits longer for the branch that has committed
     assert lite.texts() == (["a"] if await deploys.parked() else ["a", "b"])
 
 
