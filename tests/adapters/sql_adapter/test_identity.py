@@ -147,5 +147,5 @@ async def test_calls_from_two_lines_keep_their_legacy_keys(cluster, lite, second
 
     deploys = await commit_without_record(cluster, lite, monkeypatch, handle, (0, 300))
     await resume(deploys, handle, lite.engine, (300, 0))
-    await cluster.advance(minutes=30)  # each replay waits longer for the branch that has committed
+    await deploys.task.result()  # each replay waits longer for the branch that has committed
     assert (await deploys.result(), lite.texts(), second.texts()) == (None, ["a"], ["a"])

@@ -282,7 +282,8 @@ async def as_methods(ctx, engine, order):
 async def test_closures_in_another_order_keep_their_keys(cluster, lite, monkeypatch, handle):
     deploys = await commit_without_record(cluster, lite, monkeypatch, handle, "ab")
     await resume(deploys, handle, lite.engine, "ba")
-    await cluster.advance(minutes=30)  # each replay waits longer for the branch that has committed
+    if handle is in_branches:  # each replay waits longer for the branch that has committed
+        await deploys.task.result()
     assert lite.texts() == (["a"] if await deploys.parked() else ["a", "b"])
 
 
