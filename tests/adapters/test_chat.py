@@ -35,7 +35,7 @@ async def site(cluster):
 
 def serve(cluster, handler, agent=None, **options):
     agent = agent or Agent()
-    found = Site(chat_task(agent, **options)(handler))
+    found = Site(chat_task(agent, **{"conversations": "shop", **options})(handler))
     found.workers = cluster.work(agent)
     return found
 
@@ -129,8 +129,7 @@ async def test_stop_keeps_the_answer_so_far(cluster, site):
     assert (await site.say("history")).shown == [history]
 
 
-@pytest.mark.parametrize("strict", [False, True])
-async def test_a_dead_turn_hides_its_error_and_can_be_retried(cluster, strict):
+async def test_a_dead_turn_hides_its_error_and_can_be_retried(cluster):
     errors = [PermanentError("secret detail")]
 
     async def reply(ctx, turn):
@@ -139,7 +138,7 @@ async def test_a_dead_turn_hides_its_error_and_can_be_retried(cluster, strict):
             raise errors.pop()
         return "Done."
 
-    site = serve(cluster, reply, Agent(strict=strict), conversations="shop")
+    site = serve(cluster, reply)
     call = await site.say("a")
     assert (call.shown, call.events[-1]["type"]) == (["One moment. "], "error")
     assert "secret" not in call.text
@@ -288,10 +287,15 @@ async def test_a_deploy_cannot_change_what_was_approved(cluster, how):
     site = deploy("tea")
     task_id = (await site.say("go")).events[0]["messageId"]
     await site.workers.stop()
-    deploy("gold")
+    changed = deploy("gold")
     call = site.post(await site.decided(True))
     await cluster.advance(minutes=1)
     await cluster.client.tasks.resolve(task_id, **{how: True})
+    if how == "keep":  # that continues past the step, but never changes an approval
+        await cluster.advance(minutes=1)
+        assert "'approve buy' has another value" in (await cluster.client.tasks.get(task_id)).parked
+        await changed.workers.stop()
+        deploy("tea")
     kept = ["tea ", ("buy", "tea", {"approved": True}), "Bought tea."]
     asked_again = ["gold ", ("buy", "gold", "approval-requested")]
     assert (await call).shown == (kept if how == "keep" else asked_again)
@@ -327,19 +331,22 @@ async def test_a_turn_replays_offline(cluster, site, tmp_path):
     await Shell(cluster.client.endpoints).run(f"coord task export {task_id} --out {path}")
     await replay(chat_shop.agent, path)
 
-    @chat_task(edited := Agent(), name="shop")
+    @chat_task(edited := Agent(), conversations="shop", name="shop")
     async def reply(ctx, turn):
         await speak(ctx, "Wait.")
 
-    with pytest.raises(AssertionError, match="other arguments"):
+    with pytest.raises(AssertionError, match="another value for its argument 'text'"):
         await replay(edited, path)
 
 
 async def test_limits_are_visible(cluster, monkeypatch):
     monkeypatch.setattr(following, "MAX_ANSWER_CHARS", 10_000)
 
+    async def download():
+        return "ü" * 70_000
+
     async def reply(ctx, turn):
-        ctx.emit(str(len(await call_tool(ctx, lambda: "ü" * 70_000))))
+        ctx.emit(str(len(await call_tool(ctx, download))))
         ctx.emit("x" * 10_000)
 
     site = serve(cluster, reply)

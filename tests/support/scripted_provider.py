@@ -10,12 +10,13 @@ from typing import Any
 import httpx2
 import openai
 
-from agentnode import Agent
+from agentnode import Agent, service
 from tests.support.model_api import BASE_URL
 from tests.support.model_ways import Ways
 from tests.support.provider_formats import respond
 
 
+@service
 class Provider:
     """Treats its requests as the script says, and further ones as its last entry: "ok", "hang",
     "timeout", "refuse", "drop" (the connection), "cut" (it in the body), an HTTP status, or a
@@ -72,9 +73,9 @@ class Provider:
         raise self._library.ReadError("Connection reset")
 
 
-async def start(cluster: Any, handler: Any, *, strict: bool = True, **options: Any) -> Any:
+async def start(cluster: Any, handler: Any, **options: Any) -> Any:
     """Run a handler as the only task of a new agent, and return its handle."""
-    agent = Agent(strict=strict)
+    agent = Agent()
     task = agent.task(name="work", **options)(handler)
     cluster.work(agent)
     return await task.submit()

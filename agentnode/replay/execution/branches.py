@@ -21,7 +21,7 @@ from agentnode.interpreter import coroutines
 from agentnode.interpreter.stack import module_of
 from agentnode.interpreter.tasks import calling_as_completed
 from agentnode.interpreter.threads import current_job, thread_states
-from agentnode.interpreter.timers import is_waiting_with_timeout
+from agentnode.interpreter.timers import is_waiting_with_timeout, timers_of
 from agentnode.replay.execution.scope import Scope, current_step
 from agentnode.replay.execution.tasks import Batch, DigestOf, numbered_task
 from agentnode.replay.journal.marks import digest
@@ -62,7 +62,7 @@ class Branch:
 
     __slots__ = (
         *("began_at", "cleanup", "function", "has_waited", "hint", "parent", "timeouts", "work"),
-        *("is_optional", "is_request"),
+        *("is_optional", "is_request", "module"),
     )
 
     def __init__(self, hint: str, parent: Branch | None, work: Any) -> None:
@@ -71,6 +71,7 @@ class Branch:
         self.work = work
         self.began_at = 0  # see `Branches.events`
         self.function = ""  # see `agentnode.replay.strict.records`
+        self.module = ""  # of its coroutine, if the handler has started it
         self.has_waited = False  # see `agentnode.replay.strict.sharing`
         # It was started while an exception was being handled.
         self.cleanup: bool = parent is not None and (parent.cleanup or sys.exception() is not None)
@@ -210,11 +211,13 @@ class Branches:
     def spawned(self, task: asyncio.Task[Any], work: Any) -> None:
         """Follow a task that the handler has started."""
         frame = coroutines.frame_of(work)
-        if self._root_task is None or frame is None or module_of(frame).startswith(_CLIENT):
+        if self._root_task is None or frame is None:
+            return
+        if (module := module_of(frame)).startswith(_CLIENT):
             return
         parent = self.running()
         parent.timeouts = None
-        self._add(task, Branch(self._hint_of(parent, frame), parent, work))
+        self._add(task, Branch(self._hint_of(parent, frame), parent, work)).module = module
 
     def _hint_of(self, parent: Branch, frame: FrameType) -> str:
         """Return the hint of a new branch, whose coroutine has this frame."""
@@ -272,9 +275,13 @@ class Branches:
     def _awaits_framework(self, branch: Branch) -> bool:
         """Return whether a framework waits in this branch for another one of its tasks."""
         parent = branch.parent and branch.parent.work
-        return bool(self.frameworks) and (
-            coroutines.package_awaiting_tasks(branch.work, parent) in self.frameworks
-        )
+        if not self.frameworks:
+            return False
+        if coroutines.package_awaiting_tasks(branch.work, parent) not in self.frameworks:
+            return False
+        # A timeout in one of the framework's own tasks can end the wait without another task.
+        is_own = branch.module.partition(".")[0] in self.frameworks
+        return not is_own or next(timers_of(branch.work), None) is None
 
     def _of_threads(self, in_calls: Container[object]) -> Iterator[Activity]:
         """A pool's threads are not known until they make a call, so those of all pools count."""

@@ -15,7 +15,7 @@ from openai.types.responses import ResponseFunctionToolCall, ResponseOutputMessa
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.models.function import FunctionModel
 
-from agentnode import Agent, Retry, current_context, days
+from agentnode import Agent, Retry, current_context, days, service
 from coord.integrations.agent_steps import AgentSteps
 from coord.integrations.openai_agents import run_agent
 from coord.integrations.pydantic_ai import CoordDurability
@@ -25,6 +25,7 @@ from tests.support.offline import checked, replayed
 pytestmark = pytest.mark.slow
 
 
+@service
 class Desk:
     """An agent whose tools are letters. A capital in `tools` needs an approval. Each word of
     `script` is one model response, and the call `a` of the second response is logged as `a1`."""
@@ -54,6 +55,13 @@ class Desk:
             for signal in signals:
                 await self.handle.signal(signal, verdict)
             await self.cluster.advance(10)
+
+    async def keep(self):
+        """Let a parked run continue, with one decision for each skipped call."""
+        for _ in self.tools:
+            if (await self.handle.info()).parked:
+                await self.cluster.client.tasks.resolve(self.handle.task_id, keep=True)
+                await self.cluster.advance(10)
 
     async def outcome(self):
         assert await self.handle.result(timeout_ms=60_000) == "end"
@@ -154,11 +162,18 @@ UNKNOWN_TOOLS = {
 }
 
 
+# These park a run of Pydantic AI even if it has a legacy journal.
+NEED_KEEP = ["ungated, then rejected", "one of two ungated"]
+
+
 @pytest.mark.parametrize(
     ("framework", "case"),
-    [("openai", one) for one in DEPLOYS] + [("pydantic", one) for one in DEPLOYS | UNKNOWN_TOOLS],
+    [("openai", one) for one in DEPLOYS]
+    + [("pydantic", one) for one in DEPLOYS | UNKNOWN_TOOLS if one not in NEED_KEEP],
 )
-async def test_only_approved_calls_run(cluster, framework, case):
+async def test_only_approved_calls_run(cluster, framework, case, request):
+    if framework == "pydantic":  # a new run would park
+        request.getfixturevalue("legacy_journal")
     script, old, early, new, late, asked, ran = (DEPLOYS | UNKNOWN_TOOLS)[case]
     desk = await Desk(script, old).start(cluster, framework)
     await desk.answer(*early)
@@ -168,15 +183,47 @@ async def test_only_approved_calls_run(cluster, framework, case):
     assert await desk.outcome() == (asked, ran)
 
 
+@pytest.mark.parametrize("case", DEPLOYS | UNKNOWN_TOOLS)
+async def test_a_deploy_parks_a_pydantic_run_until_a_rollback(cluster, case):
+    script, old, early, new, *_ = (DEPLOYS | UNKNOWN_TOOLS)[case]
+    desk = await Desk(script, old).start(cluster, "pydantic")
+    await desk.answer(*early)
+    desk.tools, before = new, (list(desk.asked), list(desk.ran))
+    assert "continue" not in (await checked(cluster.client, desk.app)).counts
+    await desk.answer(False)
+    await cluster.advance(hours=1)  # a replay stalls first if two calls share the request
+    assert (await desk.handle.info()).parked
+    assert (desk.asked, desk.ran) == before
+    desk.tools = old
+    cluster.work(desk.app)
+    await cluster.advance(60)
+    while desk.signals:
+        await desk.answer(False)
+    _, ran = await desk.outcome()
+    assert [one for one in ran.split() if one[0].upper() in old] == ["a0"] * sum(early)
+
+
+@pytest.mark.parametrize("case", NEED_KEEP)
+async def test_keep_does_not_run_a_rejected_call(cluster, case):
+    script, old, _, new, _, asked, ran = DEPLOYS[case]
+    desk = await Desk(script, old).start(cluster, "pydantic")
+    desk.tools = new
+    await desk.answer(False)
+    await desk.keep()
+    assert await desk.outcome() == (asked, ran)
+
+
 @pytest.mark.parametrize("framework", ["openai", "pydantic"])
 async def test_a_timeout_still_rejects_an_ungated_call(cluster, framework):
     desk = await Desk("a", "A").start(cluster, framework)
     desk.tools = "a"
     await desk.answer("not a decision")
+    await desk.keep()
     await cluster.advance(days=1)
     assert await desk.outcome() == ("a0", "")
 
 
+@pytest.mark.usefixtures("legacy_journal")
 async def test_requests_of_release_0_3_0_with_repeated_call_ids(cluster, monkeypatch):
     step = AgentSteps.step
 
@@ -205,6 +252,7 @@ async def test_requests_of_release_0_3_0_with_repeated_call_ids(cluster, monkeyp
 
 
 @pytest.mark.parametrize("verdict", [False, True])
+@pytest.mark.usefixtures("legacy_journal")
 async def test_a_decision_that_the_handler_waits_for_itself(cluster, verdict):
     desk = await Desk("a", "A").start(cluster, "two_runs")
     desk.tools = "a"
@@ -215,9 +263,10 @@ async def test_a_decision_that_the_handler_waits_for_itself(cluster, verdict):
 async def test_an_ungated_call_does_not_run_with_arguments_that_were_overridden(cluster):
     desk = await Desk("a", "A").start(cluster, "pydantic")
     desk.tools = "a"
-    assert (await checked(cluster.client, desk.app)).counts == {"undecided": 1}
+    assert (await checked(cluster.client, desk.app)).counts == {"parked": 1}
     edited = {"kind": "tool-approved", "override_args": {"turn": 7}}
     await desk.answer({"approvals": {"a0": edited}})
+    await desk.keep()
     task = await cluster.client.tasks.get(desk.handle.task_id)
     assert "tool 'a' was answered with other arguments" in task.parked
     desk.tools = "A"

@@ -11,14 +11,19 @@ from tests.support.chat import Site
 pytestmark = pytest.mark.slow
 
 
+runs = []
+
+
+async def mail(text: str) -> None:
+    runs.append(text)
+
+
 @pytest.fixture
 async def site(cluster):
-    agent, runs = Agent(), []
+    agent = Agent()
+    runs.clear()
 
-    async def mail(text: str) -> None:
-        runs.append(text)
-
-    @chat_task(agent, user_approvals=["buy"])
+    @chat_task(agent, conversations="reply", user_approvals=["buy"])
     async def reply(ctx: Context, turn: Turn) -> str:
         if turn.text == "buy":
             await ctx.approve("buy", "tea")

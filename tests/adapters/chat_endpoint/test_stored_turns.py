@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from agentnode import Agent, days, minutes
+from agentnode import Agent, days, minutes, service
 from coord.client import TaskState, UnavailableError
 from coord.client.topics.topics import Topics
 from coord.client.topics.types import NewMessage
@@ -20,9 +20,10 @@ from tests.support.pages import Shell
 
 PNG = Upload("image/png", b"\x89PNG\r\n\x1a\n" + b"pixels", "a.png")
 PDF = Upload("application/pdf", b"%PDF-1.7", "b.pdf")
-TOPIC = "chat/default/reply/ada"
+TOPIC = "chat/reply/ada"
 
 
+@service
 class Chat:
     """A chat whose handler keeps its prompts, and summarizes when it is told to."""
 
@@ -37,7 +38,7 @@ class Chat:
             self.prompts.append([one["content"] for one in messages if one["role"] == "user"])
             return "ok"
 
-        @chat_task(agent, **options)
+        @chat_task(agent, conversations="reply", **options)
         async def reply(ctx, turn):
             if turn.text == "sum":
                 turn = await turn.summarize(summarize, keep=1)

@@ -61,14 +61,8 @@ class Outcome:
     rejected: int
 
 
-async def run(
-    body: Callable[[Context], Awaitable[Any]],
-    attempts: int = 1,
-    *,
-    strict: bool = False,
-    **task: Any,
-) -> Outcome:
-    agent = Agent(strict=strict)
+async def run(body: Callable[[Context], Awaitable[Any]], attempts: int = 1, **task: Any) -> Outcome:
+    agent = Agent()
 
     @agent.task(limits={"tokens": ESTIMATE, "other": 1}, retry=Retry(attempts), **task)
     async def work(ctx: Context) -> Any:
@@ -126,7 +120,13 @@ async def test_httpx_is_observed_like_httpx2(way: str) -> None:
 
 @pytest.mark.parametrize("way", WAYS)
 async def test_an_outage_costs_nothing(way: str) -> None:
-    seen = await ask(Provider(503, "refuse").ways(), way, attempts=2)
+    ways = Provider(503, "refuse").ways()
+
+    async def impatient(ctx: Context) -> str:
+        with ctx.retrying(Retry(1)):
+            return await ways.ask(ctx, way, "Hi")
+
+    seen = await run(impatient, attempts=2)
     assert isinstance(seen.result, TaskFailedError)
     assert (seen.calls, seen.spent, seen.rejected) == ([], 0, 2)
 
@@ -255,7 +255,7 @@ async def test_charge_usage_counts_only_what_is_not_metered(budget: str | None, 
 
 
 @pytest.mark.parametrize("charges_again", [False, True])
-async def test_a_strict_run_counts_a_call_once(charges_again: bool) -> None:
+async def test_a_run_counts_a_call_once(charges_again: bool) -> None:
     llm = metered(Provider().openai(), "tokens")
 
     async def question() -> dict[str, Any]:
@@ -267,7 +267,7 @@ async def test_a_strict_run_counts_a_call_once(charges_again: bool) -> None:
             charge_usage(ctx, "tokens", usage)
         await ctx.sleep(60_000)
 
-    seen = await run(body, strict=True)
+    seen = await run(body)
     assert (seen.calls, seen.spent) == ([(100, 20)], 120)
     assert ("ReplayError: charge_usage" in str(seen.result)) == charges_again
 
@@ -455,9 +455,13 @@ async def test_outside_a_handler_nothing_changes() -> None:
 
 async def test_other_requests_of_a_client_are_not_calls() -> None:
     ways = Provider(lambda _: [b'{"input_tokens": 5}']).ways()
-    count = ways.claude.messages.count_tokens
-    seen = await in_step(lambda _: count(model=CLAUDE, messages=QUESTION["messages"]))
-    assert (seen.result["input_tokens"], seen.calls) == (5, [])
+
+    async def count(_: Context) -> int:
+        request = {"model": CLAUDE, "messages": QUESTION["messages"]}
+        return (await ways.claude.messages.count_tokens(**request)).input_tokens
+
+    seen = await in_step(count)
+    assert (seen.result, seen.calls) == (5, [])
 
 
 async def test_a_google_client_and_its_copy_do_not_close_each_other() -> None:

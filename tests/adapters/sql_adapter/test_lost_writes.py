@@ -1,6 +1,7 @@
 """Ordinary functions and handlers whose writes could be lost, repeated or misreported."""
 
 import asyncio
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 import pytest
@@ -25,7 +26,7 @@ def generator(session):
         yield book(session, text)
 
 
-def lazy_member(session):
+def lazy_member(session) -> dict[str, Iterable[int]]:
     return {"numbers": (book(session, text) for text in "ab")}
 
 
@@ -130,7 +131,7 @@ async def test_replay_and_check_do_not_connect(cluster, lite):
     task_id = (await work.submit()).task_id
     await cluster.advance(30)
     sa.event.listen(lite.engine, "checkout", lambda *_: connections.append(None))
-    for texts, verdict in (["tea"], "continue"), (["jam"], "parked"), (["tea", "jam"], "undecided"):
+    for texts, verdict in (["tea"], "continue"), (["jam"], "parked"), (["tea", "jam"], "parked"):
         agent, _ = version(*texts)
         report = await replayed(cluster.client, agent, task_id)
         assert ("Match" if verdict == "continue" else "Difference") in report
@@ -165,12 +166,12 @@ def pop_all(session, texts):
 
 async def outer_object(ctx, engine):
     row = Booking(text="tea")
-    await transaction(ctx, engine, lambda session: session.add(row))
+    await transaction(ctx, engine, lambda session: session.add(row), key="add")
 
 
 async def iterator(ctx, engine):
     lines = iter(["tea"])
-    await transaction(ctx, engine, lambda session: book_all(session, lines))
+    await transaction(ctx, engine, lambda session: book_all(session, lines), key="all")
 
 
 async def emptied_in_a_branch(ctx, engine):
@@ -185,6 +186,7 @@ async def emptied_in_a_branch(ctx, engine):
         (emptied_in_a_branch, "used up 'texts'"),
     ],
 )
+@pytest.mark.usefixtures("legacy_journal")  # a new run is refused before its second try
 async def test_a_second_try_does_not_succeed_with_used_values(
     cluster, database, conflict, handle, error
 ):
@@ -197,25 +199,36 @@ async def test_a_second_try_does_not_succeed_with_used_values(
     assert database.texts() == ["tea"]
 
 
+@pytest.mark.usefixtures("legacy_journal")
 async def test_a_committed_object_can_be_written_again(cluster, lite):
     async def handle(ctx):
         row = Booking(text="tea")
-        await transaction(ctx, lite.engine, lambda session: session.add(row))
+        await transaction(ctx, lite.engine, lambda session: session.add(row), key="add")
         row.text = "jam"
-        await transaction(ctx, lite.engine, lambda session: session.add(row))
+        await transaction(ctx, lite.engine, lambda session: session.add(row), key="update")
 
     deploys = Deploys(cluster)
     await deploys.deploy(handle)
     assert (await deploys.result(), lite.texts()) == (None, ["jam"])
 
 
-async def test_a_changed_argument_is_refused(cluster, lite):
-    async def handle(ctx):
-        await transaction(ctx, lite.engine, pop_all, ["tea"])
+async def emptied(ctx, engine):
+    await transaction(ctx, engine, pop_all, ["tea"])
 
+
+@pytest.mark.parametrize(
+    ("handle", "error"),
+    [
+        (emptied, "changed its argument 'texts'"),
+        (emptied_in_a_branch, "changed its argument 'texts'"),
+        (iterator, "includes an iterator"),
+        (outer_object, "changed the captured variable 'row'"),
+    ],
+)
+async def test_a_changed_argument_is_refused(cluster, lite, handle, error):
     deploys = Deploys(cluster)
-    await deploys.deploy(handle)
-    with pytest.raises(TaskFailedError, match="changed 'texts'"):
+    await deploys.deploy(handle, lite.engine)
+    with pytest.raises(TaskFailedError, match=error):
         await deploys.result()
     assert lite.texts() == []
 
@@ -242,14 +255,14 @@ async def resume(deploys, body, *settings):
 async def in_branches(ctx, engine, order):
     async def one(text):
         await asyncio.sleep(order.index(text) * 300)
-        await transaction(ctx, engine, lambda session: book(session, text))
+        await transaction(ctx, engine, lambda session: book(session, text), key="book")
 
     await asyncio.gather(one("a"), one("b"))
 
 
 async def in_a_loop(ctx, engine, order):
     for text in order:
-        await transaction(ctx, engine, lambda session: book(session, text))  # noqa: B023
+        await transaction(ctx, engine, lambda session: book(session, text), key="book")  # noqa: B023
 
 
 @dataclass
@@ -269,6 +282,8 @@ async def as_methods(ctx, engine, order):
 async def test_closures_in_another_order_keep_their_keys(cluster, lite, monkeypatch, handle):
     deploys = await commit_without_record(cluster, lite, monkeypatch, handle, "ab")
     await resume(deploys, handle, lite.engine, "ba")
+    if handle is in_branches:  # each replay waits longer for the branch that has committed
+        await deploys.task.result()
     assert lite.texts() == (["a"] if await deploys.parked() else ["a", "b"])
 
 
@@ -312,19 +327,16 @@ def refuses_after_a_savepoint(session):
 
 
 @pytest.mark.parametrize(
-    ("f", "strict", "is_stopped"),
+    ("f", "is_stopped"),
     [
-        (counts_and_refuses, True, True),
-        (refuses_after_a_block, True, True),
-        (refuses_after_a_savepoint, True, False),
-        (counts_and_refuses, False, False),
+        (counts_and_refuses, True),
+        (refuses_after_a_block, True),
+        (refuses_after_a_savepoint, False),
     ],
 )
-async def test_an_exception_that_undoes_a_commit_stops_a_strict_run(
-    cluster, lite, f, strict, is_stopped
-):
+async def test_an_exception_that_undoes_a_commit_stops_the_run(cluster, lite, f, is_stopped):
     deploys = Deploys(cluster)
-    await deploys.deploy(outcome_or_rollback, lite.engine, f, strict=strict)
+    await deploys.deploy(outcome_or_rollback, lite.engine, f)
     if is_stopped:
         with pytest.raises(TaskFailedError, match=r"PermissionError after session\.commit"):
             await deploys.result()
