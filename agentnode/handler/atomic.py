@@ -120,8 +120,6 @@ def _identified(
 
 def _captured(run: Run, function: object) -> dict[str, Any]:
     """Return the variables of a closure, or the object of a method if that is plain data."""
-    if run.rules.checks.shared is None:
-        return {}  # the handler's values cannot be told from those that outlive it
     owner = getattr(inner_function(function), "__self__", None)
     if has_fields(owner) and id(owner) not in run.rules.checks.shared:
         return {"self": owner}
@@ -202,7 +200,7 @@ class Execution:
         self._is_alone = run.branches.is_sequential
 
     def _announce_enclosing(self, step: Scope) -> None:
-        """The key depends on the steps around this one, so they are commitments too."""
+        """The key depends on the steps around this one, so they may have acted too."""
         run, outer = self._run, step.outer
         while outer is not None and outer.owner is run:
             if outer.call.kind is Kind.STEP and is_of_application(outer.call):
@@ -231,7 +229,7 @@ class Execution:
         self._run.held.check_cancelled()
 
     async def announce(self) -> None:
-        """Record that the step is a commitment. This must be durable before the step acts, or
+        """Record that the step may act. This must be durable before the step acts, or
         edited code could repeat it under another key. Raises CancelledError if the handler has
         cancelled the call before it started."""
         if self._announcement and isinstance(self._ctx, TaskContext):

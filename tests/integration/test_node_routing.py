@@ -179,14 +179,18 @@ async def test_health() -> None:
             answer = await stub.Check(health_pb2.HealthCheckRequest(service=service))
             return int(answer.status)
 
+        async def until(service: str, status: int) -> None:
+            async with asyncio.timeout(10):
+                async for answer in stub.Watch(health_pb2.HealthCheckRequest(service=service)):
+                    if answer.status == status:
+                        return
+
         for service in ("", "coord.v1.Tasks", "etcdserverpb.KV"):
             assert await seen(service) == serving
         node.replicator.set_role(Role.FOLLOWER)
-        await asyncio.sleep(0.01)
-        assert await seen("") == not_serving
+        await until("", not_serving)
         node.replicator.set_role(Role.LEADER)
-        await asyncio.sleep(0.01)
-        assert await seen("coord.v1.Locks") == serving
+        await until("coord.v1.Locks", serving)
         await node.server.announce_leaving()
         assert await seen("") == not_serving
 

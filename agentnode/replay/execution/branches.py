@@ -114,6 +114,7 @@ class Branches:
         self.has_other_threads = False  # they have made a call
         self.events = 0  # counts the outcomes and cancellations that the handler has seen
         self.finished = 0  # counts the branches outside steps that have ended uncancelled
+        self.finished_checksum = 0  # of their hints, in any order
         self._older_threads: list[threading.Thread] = []
         self._others: dict[asyncio.Task[Any], Branch] = {}
         self.frameworks: set[str] = set()  # packages whose tasks signal each other with events
@@ -236,8 +237,10 @@ class Branches:
         return branch
 
     def _ended(self, task: asyncio.Task[Any]) -> None:
-        if (branch := self._others.pop(task, None)) is not None and branch.hint != THREAD:
-            self.finished += not task.cancelled()
+        branch = self._others.pop(task, None)
+        if branch is not None and branch.hint != THREAD and not task.cancelled():
+            self.finished += 1
+            self.finished_checksum += zlib.crc32(branch.hint.encode())
         self.on_activity()
 
     def calling(self) -> Branch:

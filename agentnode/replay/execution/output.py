@@ -97,7 +97,6 @@ class DurableOutput:
         self._began_s = clock.now_s()
         self._lock = threading.Lock()
         self._is_closed = False
-        self.has_dropped = False  # stored chunks that this run did not confirm
         # ---- what earlier runs have left
         self._of_step: dict[str, list[_Chunk]] = {}
         self._final = 0  # the number of chunks from before a restart
@@ -238,8 +237,6 @@ class DurableOutput:
         for one in stored[self._confirmed :]:
             if one.id in self._placed:
                 self._append(one)
-            else:
-                self.has_dropped = True
 
     def _append(self, chunk: _Chunk) -> None:
         self._length += 1

@@ -440,11 +440,20 @@ class Run:
             self._warned.add(subject)
             self.services.warnings.warn(self.held, subject, text)
 
-    def doubt(self, subject: str, text: str) -> None:
-        """End the task with a ReplayError, because a replay of this code may give a wrong result. A
-        run with a legacy journal only gets a warning."""
-        if not self.has_legacy_journal:
+    def reject(self, text: str) -> NoReturn:
+        """End the task with a ReplayError for a mistake in its code. A spared run parks instead, so
+        that its parent sees no failure, and it continues once the code is corrected."""
+        if not (self.held.claim.is_spared and self.is_recording):
             self.break_with(ReplayError(text))
+        self.rules.parking.note_change(text, None, ReturnCause.UNMATCHED_RECORD)
+        self.park_soon()
+        raise self.suspension()
+
+    def doubt(self, subject: str, text: str) -> None:
+        """Reject code whose replay may give a wrong result. A run with a legacy journal only gets a
+        warning."""
+        if not self.has_legacy_journal:
+            self.reject(text)
         self.warn_once(subject, text)
 
     def reject_unless_spared(self, subject: str, text: str) -> None:

@@ -131,7 +131,7 @@ class Handler(Protocol):
     branches: Branches
     calls: OpenCalls
     order: Order
-    source: str  # "" if it detects no changes
+    source: str  # changes with the handler's file
 
     async def drained(self) -> None:
         """Return when it has reacted to all outcomes so far."""

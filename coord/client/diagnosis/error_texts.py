@@ -25,6 +25,11 @@ def failed_receiver(error: str) -> str:
     return found[1] if found else ""
 
 
+def final_children(error: str) -> list[str]:
+    """Return the children whose failures a handler has answered, so a plain retry replays them."""
+    return re.findall(r"The failure of child (\S+) is final", error)
+
+
 def is_final_failure(error: str, task_id: str) -> bool:
     """Return whether a handler has answered a step's failure, so a plain retry replays it."""
     return task_id in re.findall(r"`coord task retry (t\d+) --from", error)

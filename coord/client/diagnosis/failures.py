@@ -342,12 +342,15 @@ async def _acted_on(client: Client, upward: Sequence[AnyRun]) -> tuple[AnyRun, .
         if isinstance(parent, Task):
             with suppress(NotFoundError):  # it was purged meanwhile
                 ids = await children_acted_on(client, parent, await _journal(client, parent))
-                found += [child] if id_of(child) in ids or _has_final_failure(parent) else []
+                found += [child] if id_of(child) in ids or _has_final_failure(child, parent) else []
     return tuple(found)
 
 
-def _has_final_failure(run: AnyRun) -> bool:
-    return isinstance(run, Task) and error_texts.is_final_failure(run.last_error, run.task_id)
+def _has_final_failure(child: AnyRun, parent: AnyRun) -> bool:
+    if not isinstance(parent, Task):
+        return False
+    is_named = id_of(child) in error_texts.final_children(parent.last_error)
+    return is_named or error_texts.is_final_failure(parent.last_error, parent.task_id)
 
 
 async def _explanations(
@@ -368,8 +371,8 @@ async def _runs_to_retry(
     top = upward[-1]
     if is_node(top):  # its workflow has continued without it
         return []
-    if any(map(_has_final_failure, upward[1:])):  # that parent would replay its child's failure
-        return []
+    if any(_has_final_failure(*pair) for pair in pairwise(upward)):
+        return []  # that parent would replay its child's failure
     if isinstance(top, Workflow) and top.finished:
         why = await client.workflows.explain(top.workflow_id)
         if why.lead.remedy != "REDRIVE":

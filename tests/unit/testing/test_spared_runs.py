@@ -97,3 +97,27 @@ def test_raising_the_level_spares_the_tasks_that_exist():
 )
 def test_a_release_from_an_earlier_python_is_spared(python, is_earlier):
     assert Manifest("app", [], [], [], python, {}, {}, "").is_spared == is_earlier
+
+
+async def test_a_spared_run_parks_for_a_mistake_until_it_is_corrected(cluster):
+    def deploy(body):
+        deployed = Agent()
+        return deployed, deployed.task(name="count")(body)
+
+    async def mistaken(ctx: Context) -> int:
+        await ctx.now()
+        return ctx.attempt
+
+    async def corrected(ctx: Context) -> int:
+        await ctx.now()
+        return 7
+
+    old, count = deploy(mistaken)
+    run = await count.submit()
+    with claiming_as_last_release():
+        worker = cluster.work(old)
+        await cluster.advance(10)
+    assert "ctx.attempt outside a step" in (await run.info()).parked
+    await worker.stop()
+    cluster.work(deploy(corrected)[0])
+    assert await run.result() == 7

@@ -65,7 +65,7 @@ class StrictChecks(Checks):
 
     def reject(self, text: str, site: str = "") -> NoReturn:
         """End the task with a ReplayError, even if the handler catches it."""
-        self._run.break_with(ReplayError(f"{text} (at {site})" if site else text))
+        self._run.reject(f"{text} (at {site})" if site else text)
 
     def note_call(self, site: str) -> None:
         if self._varies:

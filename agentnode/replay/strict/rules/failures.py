@@ -27,6 +27,7 @@ from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.answers import Answers, Failure
 from agentnode.replay.strict.effects import EffectKeys
 from agentnode.replay.strict.gate import Visit
+from agentnode.replay.strict.reasons import Change
 from agentnode.replay.strict.records import name_and_data
 from agentnode.replay.strict.rules.parking import StrictParking
 from coord.common.advice import cited
@@ -44,8 +45,11 @@ _FINAL_CHILD: Final = (
     " released a lock after it, so a retry would only replay it. To run the child again, undo any"
     " compensation, and submit a new task."
 )
-
-_MAX_DELAY_S: Final = 60.0  # of a replayed timeout
+_OTHER_BRANCH: Final = (
+    "a branch that the timeout around {call} had cancelled finishes before it in a replay, because"
+    " its steps are replayed at once. Move what branches await after their last step into a step,"
+    " for new runs. --keep continues this run with the branches that have finished now"
+)
 
 
 class StrictFailures(Failures):
@@ -120,8 +124,9 @@ class StrictFailures(Failures):
         last = self.last_observed.get(visit.scope)
         after, began_after = "" if last is None else last.scope, visit.began_after is last
         self._cancellations[visit.slot] = {"after": after, "began_after": began_after}
-        if self._branches.finished:
-            self._cancellations[visit.slot]["finished"] = self._branches.finished
+        if finished := self._branches.finished:
+            checksum = self._branches.finished_checksum
+            self._cancellations[visit.slot] |= {"finished": finished, "checksum": checksum}
         self._branches.events += 1
         self._failure_of(visit).event = self._branches.events
         if (judge := visit.judge) is None or not judge.is_behind:
@@ -141,8 +146,8 @@ class StrictFailures(Failures):
         self, slot: Slot, timers: Sequence[str], expired: Sequence[str]
     ) -> dict[str, Any]:
         """`after` is the last call that the handler had observed, and `began_after` says whether
-        the cancelled call began after that. For `finished`, see `Branches`. Timeouts are numbered
-        from the outermost, because their names depend on the version of Python."""
+        the cancelled call began after that. For `finished` and `checksum`, see `Branches`. Timeouts
+        are numbered from the outermost, because their names depend on the version of Python."""
         order = timeouts.outermost_first({*timers, *expired})
         return {
             **self._cancellations.pop(slot),
@@ -155,11 +160,17 @@ class StrictFailures(Failures):
         be working after its last durable call, and its result would be lost."""
         if visit.turn is None or visit.slot.failure is None:
             return  # the handler has already cancelled it
-        timers, finished = self._expired_timers(visit, json.loads(visit.slot.failure.entry.outcome))
-        if timers and self._branches.finished < finished and waited_s < _MAX_DELAY_S:
-            pause_s = min(max(waited_s / 4, 0.01), 1.0)
+        branches, content = self._branches, json.loads(visit.slot.failure.entry.outcome)
+        timers, finished = self._expired_timers(visit, content)
+        if timers and branches.finished < finished:  # at the latest, they fire by themselves
+            pause_s = min(max(waited_s / 16, 0.01), 1.0)
             again = functools.partial(self.fire_timeouts, visit, waited_s + pause_s)
             if self._gate.wait_for_branch(pause_s, again):
+                return
+        elif waited_s and branches.finished_checksum != content["checksum"]:
+            reason = _OTHER_BRANCH.format(call=visit.call)
+            if not self._parking.is_kept(reason):
+                self._parking.halt(Change(reason))
                 return
         for timer in timers:
             if not timer.expired():

@@ -83,6 +83,27 @@ async def test_an_asyncio_timeout_cancels_only_the_branches_that_it_had(cluster,
     assert await replayed(cluster, body) == expected
 
 
+async def test_a_cancelled_branch_that_overtakes_a_finished_one_parks_the_run(cluster):
+    async def lookup(ctx, found, name, step_s, after_s):
+        await ctx.step(asyncio.sleep, step_s)
+        await asyncio.sleep(after_s)
+        found.append(name)
+
+    async def body(ctx, found):
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(10):
+                branches = lookup(ctx, found, "a", 1, 5), lookup(ctx, found, "b", 9, 2)
+                await asyncio.gather(slow(ctx), *branches)
+
+    agent, search = agent_with(body)
+    cluster.work(agent)
+    handle = await search.submit()
+    await cluster.advance(120)
+    assert "had cancelled finishes before it" in (await handle.info()).parked
+    await cluster.client.tasks.resolve(handle.task_id, keep=True)
+    assert await handle.result() == ["b"]
+
+
 async def test_replay_does_not_wait_for_the_deadline_of_a_single_call(cluster):
     durations_s = []
 

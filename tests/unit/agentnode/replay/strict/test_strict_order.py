@@ -124,7 +124,8 @@ async def test_threads_replay_equal_and_different_calls(app):
         await app.cluster.advance(60)
     await app.deploy(fan_out, "z")
     await app.signal()
-    await app.cluster.advance(hours=3)
+    while not (task := await app.get()).parked and not task.finished:
+        await app.cluster.advance(60)
     assert "step 'act'" in await app.parked()
     await app.deploy(fan_out, "d")
     assert await app.task.result() == ["a", "a", "b", "c", "d"]
