@@ -287,7 +287,7 @@ async def _run_coroutine(handler: Handler, run: Run) -> Outcome:
         _end_a_fork(process)
     # A TaskGroup that raises its errors while it is being unwound cancels its task once more. That
     # would interrupt the verdict, and a parked run would count as stopped.
-    while own_task.cancelling() and not held.cancelled.is_set():
+    while own_task.cancelling() and run.is_suspended and not held.cancelled.is_set():
         own_task.uncancel()
     return await _finish(handler, run, outcome if around is None else await around.exit(outcome))
 
