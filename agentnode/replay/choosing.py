@@ -34,7 +34,7 @@ async def follows_strict_rules(held: HeldTask, services: ContextServices) -> boo
     found, left = shows_strict_rules(held.claim), held.claim.handover
     if found is None and left is not None and left.journal_length > len(left.journal):
         found = _is_strict(await Journal(held, services.journal).load(), left.wait_key)
-    return False if found is None and predates_journals(left) else found
+    return False if found is None and predates_journals(held.claim) else found
 
 
 def _is_strict(entries: Sequence[JournalEntry], wait_key: str) -> bool | None:

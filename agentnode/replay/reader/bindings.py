@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Container
 from functools import cache, partial
 
+from agentnode.base.service_classes import is_service
 from agentnode.replay.journal.arguments import plain_text, sampled_text
 from agentnode.replay.journal.call import Call
 from agentnode.replay.journal.functions import captured_values, inner_function, is_scalar
@@ -53,8 +54,8 @@ class Bindings:
 
     def _may_be_respelled(self, call: Call) -> bool:
         """Return whether the same bound values may have had another hint. That of a `partial`
-        includes a memory address, which differs between processes."""
-        return any(
+        includes a memory address, and that of a service its counters and tokens."""
+        return is_service(type(getattr(inner_function(call.function), "__self__", None))) or any(
             isinstance(one, partial) or (self._is_other_python and depends_on_python(one))
             for one in bound_to(call)
         )

@@ -16,7 +16,7 @@ from bisect import bisect
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from agentnode.base.ports import Handover, JournalEntry, JournalState
+from agentnode.base.ports import ClaimedTask, Handover, JournalEntry, JournalState
 from agentnode.replay.execution.escaping import child_in
 from agentnode.replay.journal.call import Kind
 from agentnode.replay.journal.history import DROP_KEY, PATH_KEY, Aside, History
@@ -39,10 +39,12 @@ def has_plain_calls(entries: Iterable[JournalEntry], wait_key: str) -> bool:
     return is_waiting or any(one.state in _CALLS and not one.hint for one in entries)
 
 
-def predates_journals(left: Handover | None) -> bool:
+def predates_journals(claim: ClaimedTask) -> bool:
     """Return whether a task's last attempt was below feature level 4, when effects were in the
-    key-value store. The cluster knows neither the number nor the end of such an attempt."""
-    return left is not None and not (left.attempt or left.ended_unix_ms)
+    key-value store. The cluster knows neither the number nor the end of such an attempt. The same
+    is true of a task that was released unstarted, but that has used no attempt."""
+    left = claim.handover
+    return claim.attempt > 1 and left is not None and not (left.attempt or left.ended_unix_ms)
 
 
 def id_in(address: Address, count: int) -> str:

@@ -71,13 +71,22 @@ async def test_the_mark_survives_a_restart_and_reaches_children_and_forks(cluste
     assert not cluster._server.backend.state.task_tables.spared.size
 
 
-async def test_a_run_is_not_spared_once_a_current_worker_has_begun_it(cluster):
+async def test_a_run_that_a_current_worker_has_begun_waits_for_another_one(cluster):
     run = await twice.submit()
-    for is_earlier in (False, True, False):
+    for is_earlier in (False, True):
         with claiming_as_last_release() if is_earlier else pytest.MonkeyPatch.context():
             worker = cluster.work(agent)
-            await cluster.advance(50)
+            await cluster.advance(300 if is_earlier else 50)
             await worker.stop()
+    assert "journal_format 7" in (await cluster.client.tasks.explain(run.task_id)).summary
+    cluster.work(agent)
+    assert await run.result() is False
+
+
+async def test_a_task_that_was_released_unstarted_is_new(cluster):
+    run, tasks = await report.submit(), cluster.client.tasks
+    await tasks.release(*await tasks.claim(["default"]))
+    cluster.work(agent)
     assert await run.result() is False
 
 

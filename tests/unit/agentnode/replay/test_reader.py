@@ -8,6 +8,7 @@ from http.cookiejar import CookieJar
 
 import pytest
 
+import agentnode
 from agentnode import Context, Retry
 from agentnode.offline.check import Check
 from tests.support.old_build import LAST_COMMIT, extract, why_missing
@@ -57,6 +58,31 @@ async def test_a_lambda_parks_the_run_until_old_code_finishes_it(old):
     assert REMEDY in reason
     assert paid == ["tea"]
     assert old.work(run).result == ["TEA", "JAM"]
+    assert paid == ["tea", "jam"]
+
+
+@getattr(agentnode, "service", lambda kind: kind)  # the release lacks it
+class Shop:
+    requests = 0
+
+    async def price(self, item: str) -> str:
+        self.requests += 1
+        return await pay(item)
+
+
+SHOP = Shop()
+
+
+async def with_service(ctx: Context) -> list[str]:
+    prices = await asyncio.gather(*(ctx.step(SHOP.price, item) for item in ("tea", "jam")))
+    await ctx.wait("first")
+    return prices
+
+
+async def test_a_client_that_has_become_a_service_may_have_another_state(old, monkeypatch):
+    run = old.begin(with_service)
+    monkeypatch.setattr(SHOP, "requests", 99)
+    assert (await run.work("first")).result == ["TEA", "JAM"]
     assert paid == ["tea", "jam"]
 
 

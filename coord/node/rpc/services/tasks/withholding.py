@@ -10,7 +10,7 @@ journals of Python workers have no dialect, nor have stored ones that predate di
     format 4   runs under the strict replay rules
     format 5   paths of workspaces, the state of tools, changed Gemini chats
     format 6   paused graphs
-    format 7   runs of commands under the strict replay rules
+    format 7   strict runs that are not spared, and those of commands
 
 A claim that names neither has been given the plain dialect by `coord.node.rpc.defaults`.
 
@@ -39,6 +39,7 @@ from coord.core.journal.queries import journal_of
 from coord.core.state import State
 from coord.core.tasks.commands.claim import HandedOut
 from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.sparing import is_spared
 from coord.pb import task_pb2 as pb
 
 _PLAIN_KEYS: Final = 1
@@ -51,9 +52,9 @@ _STATE_KEY: Final = "about the tool state: "  # see `coord.integrations.recorded
 _CHATS_KEY: Final = f": gemini chats 0{HINT_MARK}"  # see `agentnode.replay.journal.history`
 _PAUSED_GRAPHS: Final = 6
 _GRAPH_KEY: Final = "about the paused graph: "  # see `coord.integrations.langgraph.run`
-_COMMANDS: Final = 7
+_NEW_RUNS: Final = 7
 _REQUEST_FIELDS: Final = f";{REQUEST_BRANCH}{STRICT_FIELD}"
-_NEWEST: Final = _COMMANDS
+_NEWEST: Final = _NEW_RUNS
 
 # In stored tasks, this means that the node could not tell which kind of worker wrote the journal.
 # It counts as no dialect, so that both plain and Python workers can continue such a run.
@@ -155,8 +156,10 @@ def _key_format(state: State, task: Task) -> int:
     """Return the format that the keys of a task's journal need."""
     keys = _keys_of(state, task)
     hints = "\n".join([keys, *(one.marks for one in journal_of(state).entries.of(task.serial))])
-    if _REQUEST_FIELDS in hints:
-        return _COMMANDS
+    # The code of an earlier worker may break the strict rules, and would fail the run.
+    is_new = STRICT_FIELD in hints and not is_spared(state.ctx, state.task_tables, task.serial)
+    if is_new or _REQUEST_FIELDS in hints:
+        return _NEW_RUNS
     if _GRAPH_KEY in keys:
         return _PAUSED_GRAPHS
     if any(key in keys for key in (_PATH_KEY, _STATE_KEY, _CHATS_KEY)):

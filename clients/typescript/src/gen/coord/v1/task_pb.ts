@@ -201,7 +201,7 @@ export type ClaimRequest = Message<"coord.v1.ClaimRequest"> & {
    * The newest journal format that the worker reads: 1 = plain keys, 2 = keys with hints, 3 = also
    * pointers to large values, in journals, payloads and inputs, 4 = also the journals of strict
    * runs, 5 = also the recorded paths of workspaces and state of tools, 6 = also paused graphs,
-   * 7 = also strict runs of commands, from a worker that applies the refusals of level 15: see
+   * 7 = also commands and unspared runs, from a worker that applies the refusals of level 15: see
    * ClaimedTask.is_spared.
    * 0 = 1.
    * A task whose journal the worker cannot read is left to other workers. Without a
