@@ -42,9 +42,11 @@ def has_plain_calls(entries: Iterable[JournalEntry], wait_key: str) -> bool:
 def predates_journals(claim: ClaimedTask) -> bool:
     """Return whether a task's last attempt was below feature level 4, when effects were in the
     key-value store. The cluster knows neither the number nor the end of such an attempt. The same
-    is true of a task that was released unstarted, but that has used no attempt."""
+    is true of a task that was released unstarted, but that has not failed."""
     left = claim.handover
-    return claim.attempt > 1 and left is not None and not (left.attempt or left.ended_unix_ms)
+    if left is None or left.attempt or left.ended_unix_ms or not claim.is_spared:
+        return False
+    return claim.attempt > 1 or bool(left.reason)
 
 
 def id_in(address: Address, count: int) -> str:

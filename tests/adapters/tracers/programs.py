@@ -2,9 +2,11 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 
+from agentnode.interpreter import coroutines
 from tests.adapters.tracers.plugin import NAME, tracer
 from tests.support.pages import Page
 from tests.support.strict import act, app, world
@@ -65,7 +67,8 @@ async def test_a_run_resumes_whose_journal_names_the_wrappers(app, monkeypatch):
         await ctx.wait("go")
 
     with monkeypatch.context() as patch:
-        patch.setattr("agentnode.replay.execution.branches.unwrapped", lambda work: work)
+        unaware = SimpleNamespace(**vars(coroutines) | {"unwrapped": lambda work: work})
+        patch.setattr("agentnode.replay.execution.branches.coroutines", unaware)
         await app.deploy(body)
     await app.signal()
     await app.result()
