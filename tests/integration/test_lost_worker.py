@@ -349,9 +349,9 @@ async def test_the_worker_role_suffices_to_release_tasks(tmp_path, survivor, kin
             ids = await submit(admin, kind, max_lost_leases=1)
             await eventually(lambda: started(tmp_path), 60)
             family = psutil.Process(first.pid).children(recursive=True)
-            (child,) = [one for one in family if one.cmdline()[1:] == ["command.py"]]
-            if kind == "command":
-                child = child.parent()  # `agentnode exec` runs each command under a guard
+            (program,) = [one for one in family if one.cmdline()[1:] == ["command.py"]]
+            # `agentnode exec` runs each command under a guard.
+            child = program.parent() if kind == "command" else program
             victim = child.parent()
             if survivor == "supervisor":
                 (keeper,) = [one for one in children_of(victim.pid) if one != child]
@@ -359,7 +359,9 @@ async def test_the_worker_role_suffices_to_release_tasks(tmp_path, survivor, kin
             victim.kill()
             (task,) = await admin.tasks.wait(ids, timeout_ms=30_000)
             assert task.lost_leases == 1
-            assert (tmp_path / "ended").exists()
+            # A task's command may finish, whereas a handler's subprocess is killed.
+            assert (tmp_path / "ended").exists() == (kind == "command")
+            assert not is_running(Path(f"started-{program.pid}"))
 
 
 @pytest.mark.slow
