@@ -16,6 +16,7 @@ from coord.security.channels import aio_channel
 from coord.testing import LocalCluster
 from tests.support.plain_workers import PlainWorker
 from tests.support.rpc import local_node, refused
+from tests.support.strict import claiming_as_last_release
 from tests.support.virtual_time import on_virtual_time
 from tests.support.web import call, web_client
 
@@ -215,9 +216,10 @@ async def test_a_recorded_workspace_path_needs_a_new_worker(tmp_path, monkeypatc
             await ctx.wait("go")
 
     async with cluster_and_channel() as (cluster, channel):
-        workers, handle = cluster.work(agent), await edit.submit()
-        await cluster.advance(10)
-        await workers.stop()
+        with claiming_as_last_release():
+            workers, handle = cluster.work(agent), await edit.submit()
+            await cluster.advance(10)
+            await workers.stop()
         await handle.signal("go")
         worker = await PlainWorker(channel).open()
         assert await worker.claim(journal_format=4) == []

@@ -8,6 +8,7 @@ from typing import Annotated, TypedDict
 import pytest
 
 from tests.support.extras import needs_extra
+from tests.support.strict import claiming_as_last_release
 
 needs_extra("langgraph")
 
@@ -148,11 +149,12 @@ async def test_a_graph_that_was_paused_is_withheld_from_a_lower_journal_format(
     cluster, monkeypatch
 ):
     agent, run = application(sequence())
-    workers, handle = cluster.work(agent), await run.submit()
-    await cluster.advance(1)
-    await handle.pause()
-    await cluster.advance(60)
-    await workers.stop()
+    with claiming_as_last_release():
+        workers, handle = cluster.work(agent), await run.submit()
+        await cluster.advance(1)
+        await handle.pause()
+        await cluster.advance(60)
+        await workers.stop()
     with monkeypatch.context() as old:
         for module in "claims", "work_link":
             old.setattr(f"coord.client.tasks.{module}.JOURNAL_FORMAT", 5)

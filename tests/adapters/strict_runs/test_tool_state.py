@@ -13,6 +13,7 @@ from uuid import UUID, uuid4
 import pytest
 
 from tests.support.extras import needs_extra
+from tests.support.strict import claiming_as_last_release
 
 needs_extra("pydantic-ai", "openai-agents")
 
@@ -336,9 +337,10 @@ async def test_a_large_change(cluster):
 @pytest.mark.parametrize("script", ["tea", ""])
 async def test_an_older_worker_gets_only_runs_without_recorded_state(cluster, monkeypatch, script):
     app, work = tool_agents.task_of(lambda: openai(script, Basket(), add))
-    workers, handle = cluster.work(app), await work.submit()
-    await cluster.advance(30)
-    await workers.stop()
+    with claiming_as_last_release():
+        workers, handle = cluster.work(app), await work.submit()
+        await cluster.advance(30)
+        await workers.stop()
     for module in "claims", "work_link":
         monkeypatch.setattr(f"coord.client.tasks.{module}.JOURNAL_FORMAT", 4)
     cluster.work(app)

@@ -406,9 +406,9 @@ async def test_a_worker_with_a_lower_journal_format_never_gets_a_strict_run(
     await app.deploy(one_call, attempts=1)
     await app.workers.stop()
     await (app.cluster.advance(hours=2) if first == "sleep 1" else app.retry())
-    monkeypatch.setattr("coord.client.tasks.claims.JOURNAL_FORMAT", 3)
+    monkeypatch.setattr("coord.client.tasks.claims.JOURNAL_FORMAT", 6)
     assert not await app.tasks.claim(["default"], wait_ms=1_000)
-    assert "journal_format 4 or more" in (await app.tasks.explain(app.task.task_id)).summary
+    assert "journal_format 7 or more" in (await app.tasks.explain(app.task.task_id)).summary
 
 
 async def test_a_busy_branch_does_not_keep_a_changed_run_from_parking(app, monkeypatch):
