@@ -36,5 +36,5 @@ def spare_like(ctx: Context, tables: TaskTables, serial: int, source: int) -> No
 def spare_if_new(ctx: Context, tables: TaskTables, task: Task) -> None:
     """Mark a task that a worker of an earlier release is about to claim, unless another worker has
     begun it. The mark decides how outcomes are read, so it must not change in mid-run."""
-    if not (task.token and task.journal_size):
+    if not (task.token and (task.journal_size or task.wait is not None)):
         spare(ctx, tables, task.serial)
