@@ -74,6 +74,7 @@ NOT_MESSAGES = {
     "agentnode.hosting.namesakes": "are_namesakes",
     "agentnode.releases.project": "_objection_to_content",
     "agentnode.replay.reader.arguments": "watch",
+    "agentnode.replay.reader.past": "kept_pairs",
     "agentnode.replay.strict.judge": "difference",
     "agentnode.replay.strict.reasons": "_is_of_attribute",
     "agentnode.replay.strict.rules.matching": "count",
