@@ -214,6 +214,8 @@ class Registry:
         self._middleware: tuple[Callable[..., Any], ...] = ()  # see `Agent`
         self._record_inputs: bool | Redact = False  # likewise
         self._events_topic = ""  # likewise
+        self._queue = ""  # likewise
+        self._entry = ""  # the module from which a command has loaded it
         # The agent's workflows by name, each with a function that discards its cached graph.
         self._workflows: dict[str, Callable[[], None]] = {}
         self._declarations = Declarations()

@@ -92,7 +92,7 @@ class Agent(_RegistryHolder):
         self.registry._middleware = checked_middleware(middleware)
         self.registry._record_inputs = checked_setting(record_inputs)
         self.registry._events_topic = checked_topic(events_topic)
-        self._queue = queue
+        self._queue = self.registry._queue = queue
         self._connections = Connections()
 
     @property
@@ -369,8 +369,8 @@ class Agent(_RegistryHolder):
         `kwargs`. For the other options, see `client.schedules.put`. Raises ValueError for a bad
         expression.
 
-        Each worker stores the schedule when it starts, which neither resets nor resumes it.
-        Removing the decorator does not delete the schedule: use `coord schedule delete`.
+        Each worker stores the schedule when it starts, which neither resets it nor ends an
+        operator's pause. A deploy that removes the decorator pauses it, until a rollback.
         """
         arguments = (args, kwargs or {})
         return ScheduleDeclaration(

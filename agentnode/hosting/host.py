@@ -27,6 +27,7 @@ from agentnode.hosting.runs import Run, run_of
 from agentnode.hosting.sharing import SharedBlocks
 from agentnode.interpreter.stack import top_levels
 from agentnode.sdk.connections import Connections, start_test_worker
+from agentnode.worker.application import is_for_one_run
 from coord.client import Client
 from coord.client.transport.stand_in import serving, stand_in
 from coord.common.terminal.applications import is_importing_application
@@ -102,6 +103,7 @@ class Host:
         config, connected = self._config(registry, options), connections.connected()
         for handler in registry:
             handler.check()
+        is_for_one_run.set(not is_server)
         if is_test_cluster(connected):
             async with start_test_worker(registry, config):
                 stopped = asyncio.get_running_loop().create_future()

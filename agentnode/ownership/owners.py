@@ -15,7 +15,7 @@ from agentnode.ownership.declared import Declared, is_of_application, module_of
 from agentnode.ownership.rules import Decision, Program
 from coord.client import Client
 from coord.client.owned.cluster import Cluster
-from coord.client.owned.kinds import KINDS
+from coord.client.owned.kinds import KINDS, SCHEDULE
 from coord.client.owned.records import TOPIC, Owner, Record, hold_of, read_record, write_record
 from coord.client.owned.unowned import Unowned, unowned_text
 from coord.common import clock
@@ -92,6 +92,19 @@ class Owners:
         async with known.lock:
             if not (known.admitted or known.holds):
                 await self._update(client, known, None, is_preview=False)
+
+    async def awaited_schedules(self, client: Client) -> set[str]:
+        """Return the schedules that continue in place of declarations that are held back. Raises
+        CoordError."""
+        if not any(one.kind is SCHEDULE for one in self._declarations):
+            return set()
+        await self.claim(client)
+        known = self._known[client]
+        held = [one for one in known.holds if one.kind is SCHEDULE and one not in known.admitted]
+        functions = {name for one in held for name in one.names}
+        record = await read_record(client) if held else None
+        owners = [one for one in (record or Record()).owners if one.kind == SCHEDULE.word]
+        return functions | {one.name for one in owners if one.function in functions}
 
     async def preview(self, client: Client) -> Preview:
         """Return what a deploy of this code would do, without writing. Raises CoordError."""

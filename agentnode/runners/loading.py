@@ -33,6 +33,7 @@ def load_registry(reference: str, *, also: Iterable[str] = ()) -> Registry:
     note_applications([one.__name__ for one in (module, *others)])
     registry = _named(module, attribute) if attribute else _only(module)
     registry.check()
+    registry._entry = module.__name__
     return registry
 
 

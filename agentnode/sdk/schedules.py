@@ -17,8 +17,10 @@ from agentnode.sdk.workflow import WorkflowFunction
 from coord.client import Client, Overlap, TaskSpec
 from coord.client.deployments import declaring
 from coord.client.owned.kinds import SCHEDULE
+from coord.client.schedules.schedules import declared_in
 from coord.client.schedules.types import overlap_number
 from coord.common.task_options.conflicts import check_options
+from coord.core.base.limits import MAX_DECLARER_QUEUES
 from coord.workflow.problems import did_you_mean
 
 _MAX_MS: Final = 366 * 86_400_000
@@ -84,7 +86,8 @@ class ScheduleDeclaration:
 
         async def put(client: Client) -> str:
             version, stored = self._registry.app_version, await stored_name(client)
-            with running_as(version), declaring(version):
+            queues = list(dict.fromkeys((owner.queue, *self._registry.queues)))
+            with running_as(version), declaring(version), declared_in(queues[:MAX_DECLARER_QUEUES]):
                 await function.define_limits(client)
                 return await client.schedules.put(stored, self._cron, **target, **self._options)
 

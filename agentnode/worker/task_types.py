@@ -23,6 +23,7 @@ from agentnode.base.prerequisites import Prerequisites, is_same_rate, limits_def
 from agentnode.base.version import running_version
 from agentnode.handler.registry import Handler, Registry
 from agentnode.interpreter.functions import globals_of
+from agentnode.worker.application import application_of
 from coord.client import Client, InvalidArgumentError, NotFoundError, PermissionDeniedError, Rate
 from coord.client.deployments import declaring
 from coord.client.tasks.task_types import CONFLICT_REMEDY, declare_types
@@ -34,6 +35,7 @@ _REFUSED_S: Final = 60.0
 _FIELD_OF_TYPE: Final = re.compile(r"types\[(\d+)\]")
 _MAX_DESCRIPTION_CHARS: Final = 4_000
 _MAX_PLACE_CHARS: Final = 200
+_MAX_LISTED: Final = 1_000  # the cluster's limit
 
 log = get_logger("agentnode.task_types")
 
@@ -104,6 +106,7 @@ class TypeDeclarer:
 
     async def _declare(self, catalog: _Catalog) -> pb.DeclareTaskTypesResponse:
         core, whole = self._client._core, catalog.request
+        await self._list_schedules(whole)
         reply = await declare_types(core, _short(whole))
         is_new = not (reply.declared or reply.known)
         for name, rate in catalog.rates.items():
@@ -124,6 +127,19 @@ class TypeDeclarer:
                 examples=list(reply.earlier_task_ids),
             )
         return reply
+
+    async def _list_schedules(self, request: pb.DeclareTaskTypesRequest) -> None:
+        """A list that may be incomplete is sent without the application, so it pauses nothing."""
+        assert self._registry is not None
+        names, application = set(self._registry.schedules), application_of(self._registry)
+        try:
+            names |= await self._registry._owners.awaited_schedules(self._client)
+        except CoordError as error:
+            if is_worth_repeating(error):
+                raise
+            application = ""
+        request.schedules[:] = sorted(names)[:_MAX_LISTED]
+        request.application = application if len(names) <= _MAX_LISTED else ""
 
     async def _define_rate(self, name: str, rate: Rate, *, is_new: bool) -> None:
         """Create a function's rate limit. Only a new build changes an existing one, so a restart
@@ -153,7 +169,11 @@ class TypeDeclarer:
 
 def _short(whole: pb.DeclareTaskTypesRequest) -> pb.DeclareTaskTypesRequest:
     return pb.DeclareTaskTypesRequest(
-        queue=whole.queue, fingerprint=whole.fingerprint, code=whole.code
+        queue=whole.queue,
+        fingerprint=whole.fingerprint,
+        code=whole.code,
+        application=whole.application,
+        schedules=whole.schedules,
     )
 
 

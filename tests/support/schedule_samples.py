@@ -11,10 +11,12 @@ from coord.core.schedules.firing import FireSchedule
 from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.versions import AppVersion
+from coord.core.tasks.declared.commands import DeclareTaskTypes
 from coord.core.tasks.spec import TaskSpec
 from coord.node.codec.kinds import CommandKind as K
 from coord.pb import deployment_pb2, mailbox_pb2, scheduling_pb2, task_spec_pb2, workflow_pb2
 from coord.pb import schedule_pb2 as pb
+from coord.pb.task_type_pb2 import DeclareTaskTypesRequest
 from tests.support.workflow_samples import HEADER
 
 SCHEDULE_SAMPLES: dict[K, tuple[Message, Command]] = {
@@ -102,7 +104,7 @@ OTHER_SCHEDULE_FIELDS: list[tuple[K, Message, Command]] = [
 _MESSAGE = deployment_pb2.AppVersion(name="2", queues=["q"], types=["t"])
 _VERSION = AppVersion("2", ("q",), ("t",))
 
-# The declarations of a version.
+# The declarations of a version or an application.
 DECLARER_FIELDS: list[tuple[K, Message, Command]] = [
     (
         K.SET_MAILBOX_AGENT,
@@ -120,5 +122,15 @@ DECLARER_FIELDS: list[tuple[K, Message, Command]] = [
             header=HEADER, name="s", version=_MESSAGE, same_as=pb.ScheduleSpec(every_ms=100)
         ),
         commands.PutSchedule("s", Timing(), version=_VERSION, same_as=Timing(every_ms=100)),
+    ),
+    (
+        K.PUT_SCHEDULE,
+        pb.PutScheduleRequest(header=HEADER, name="s", declared_in=["q"]),
+        commands.PutSchedule("s", Timing(), declared_in=("q",)),
+    ),
+    (
+        K.DECLARE_TASK_TYPES,
+        DeclareTaskTypesRequest(header=HEADER, queue="q", application="a", schedules=["s"]),
+        DeclareTaskTypes("q", "", "", application="a", schedules=("s",)),
     ),
 ]

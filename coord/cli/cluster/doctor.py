@@ -45,7 +45,7 @@ T = TypeVar("T")
 _NODE_TIMEOUT_MS: Final = 3_000  # a member's address may be unreachable from this machine
 
 # These checks never fail --strict, on which deploys rely, because the cluster itself is healthy.
-_NOT_FAULTS: Final = ("objects", "runs")
+_NOT_FAULTS: Final = ("objects", "runs", "undeclared")
 _MAX_TOPICS: Final = 10_000
 
 _NO_LEADER: Final = Missing("the cluster has no leader", "Run this again once it has one.")

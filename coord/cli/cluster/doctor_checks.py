@@ -785,6 +785,24 @@ def _schedules(evidence: Evidence) -> Iterator[Result]:
     yield Result(Status.OK, f"none{scope} is stuck in the future")
 
 
+def _undeclared(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(schedules := evidence.schedules, Missing):
+        yield _skipped("schedules that a deploy has paused", schedules)
+        return
+    paused = [one.name for one in schedules if one.retired_by]
+    for name in paused[:_MAX_SHOWN]:
+        yield Result(
+            Status.WARNING,
+            f"schedule {name!r} is paused, because it is no longer declared",
+            f"A rollback resumes it. To remove it, run {cited('coord schedule delete', name)}. To "
+            f"continue it without a declaration, run {cited('coord schedule resume', name)}.",
+        )
+    if (more := len(paused) - _MAX_SHOWN) > 0:
+        message = f"paused as well: {counted(more, 'schedule')}"
+        yield Result(Status.WARNING, message, "See `coord schedule list`.")
+    yield Result(Status.OK, "no deploy has paused a schedule")
+
+
 def _is_stuck(schedule: Schedule, now_ms: int) -> bool:
     """Return whether a schedule has already passed a due time that is still to come. The leader
     never reports such a schedule as active, so those are fine even if our own clock is behind."""
@@ -881,6 +899,7 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "backup-settings": _backup_settings,
     "ownership": _ownership,
     "schedules": _schedules,
+    "undeclared": _undeclared,
     "cleanups": _cleanups,
     "releases": _releases,
     "runs": _runs,

@@ -96,7 +96,7 @@ class _Schedules(Kind):
                 with suppress(NotFoundError):
                     found.append(await client.schedules.get(name))
         for one in found:
-            yield self._suggested(one)
+            yield self._suggested(one)._replace(is_dropped=bool(one.retired_by))
 
     def _suggested(self, one: Schedule) -> Owner:
         if one.task is None:

@@ -42,6 +42,8 @@ async def unowned_data(client: Client) -> list[Unowned]:
         latest = {one[1:3]: one for one in record.owners if one.kind == kind.word}
         async for suggested in kind.find(client, "", {one.name for one in latest.values()}):
             owner = latest.get(suggested[1:3], suggested)
+            if suggested.is_dropped:  # doctor reports it as a paused schedule
+                continue
             if owner.is_dropped or (suggested.function and await _is_gone(cluster, owner)):
                 found.append(unowned_text(kind, owner))
     shared = {(one.queue, one.name): one for one in await cluster.types("") or () if one.conflicts}

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import builtins
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from datetime import datetime, tzinfo
 from typing import Any
 
@@ -46,6 +48,18 @@ BACKFILL_SCHEDULE = ClientMethod(
 DELETE_SCHEDULE = ClientMethod(
     _SERVICE + "Delete", pb.DeleteScheduleRequest, pb.DeleteScheduleResponse
 )
+
+_declared_in: ContextVar[Sequence[str]] = ContextVar("declared_in", default=())
+
+
+@contextmanager
+def declared_in(queues: Sequence[str]) -> Iterator[None]:
+    """For the SDK: the block stores schedules from the code of the workers of these queues."""
+    token = _declared_in.set(queues)
+    try:
+        yield
+    finally:
+        _declared_in.reset(token)
 
 
 class Schedules(ReportsUnkeyed):
@@ -111,11 +125,16 @@ class Schedules(ReportsUnkeyed):
                 "options of a task in its TaskSpec"
             )
 
-        version = declarer()
+        version, queues = declarer(), _declared_in.get()
 
         def build(header: RequestHeader) -> pb.PutScheduleRequest:
             return pb.PutScheduleRequest(
-                header=header, version=version, name=name, spec=spec, paused=paused
+                header=header,
+                version=version,
+                declared_in=queues,
+                name=name,
+                spec=spec,
+                paused=paused,
             )
 
         try:

@@ -50,7 +50,7 @@ class Schedule:
     missed: int  # due times that did not run within the catch-up window
     last_error: str  # why a start was last refused, until one succeeds
     backfill_unix_ms: tuple[int, int] | None  # the rest of a backfill's period
-    retired_by: str = ""  # the version whose deploy has paused it by not declaring it
+    retired_by: str = ""  # the version, or "unversioned", that paused it by not declaring it
 
 
 def overlap_number(overlap: str) -> int:

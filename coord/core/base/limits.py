@@ -144,3 +144,6 @@ class Limits:
 
 
 LIMITS = Limits()
+
+MAX_DECLARER_QUEUES: Final = 16
+"""The number of queues whose workers count as declaring one schedule or limit."""

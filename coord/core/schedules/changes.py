@@ -15,12 +15,13 @@ from coord.core.base.levels import (
 from coord.core.base.names import Name
 from coord.core.base.request import Done
 from coord.core.base.table import GivenRow
-from coord.core.schedules.records import Schedule, decode_schedule
+from coord.core.schedules.records import Declarer, Schedule, decode_schedule
 from coord.core.schedules.state import ScheduleTables
 from coord.core.tasks.retry_policy import POLICY_FIELDS
 from coord.core.tasks.spec import StoredOptions
 
 _MAX_EARLIER: Final = 16
+_LATE_MS: Final = 60_000
 
 
 def begin_change(tables: ScheduleTables, found: Schedule) -> Schedule:
@@ -53,6 +54,18 @@ def is_retired(ctx: Context, schedule: Schedule) -> bool:
     return ctx.level >= DECLARATIONS_LEVEL and schedule.retired_by is not None
 
 
+def end_retirement(ctx: Context, schedule: Schedule, version: str) -> None:
+    """Resume a schedule that a deploy has paused. It keeps the due times of the pause only if its
+    declaration was merely late, as when the workers of a rolling deploy restart."""
+    declarer, is_late = schedule.declarer, schedule.retired_by == version
+    if declarer is not None and declarer.retired_ms:
+        is_late = ctx.wall_ms - declarer.retired_ms < _LATE_MS
+        schedule.declarer = declarer._replace(retired_ms=0)
+    if not is_late:
+        continue_from_now(ctx, schedule)
+    schedule.pause = schedule.paused_by = None
+
+
 def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = "") -> str:
     """Create a schedule or replace its settings. Return the outcome for `SchedulePut`."""
     found = tables.schedules.get(new.name)
@@ -65,7 +78,12 @@ def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = ""
     is_same = _settings(found, ctx.level) == _settings(new, ctx.level)
     # A worker that restarts declares the same settings again, which does not make them its own.
     is_manual = new.is_manual or (found.is_manual and is_same)
+    declarer = None if is_manual and not new.is_manual else new.declarer
     if is_same and found.author == new.author and not was_retired:
+        if _merged(found.declarer, declarer) != found.declarer:
+            schedule = begin_change(tables, found)
+            schedule.declarer = _merged(found.declarer, declarer)
+            end_change(ctx, tables, schedule)
         if is_manual and not found.is_manual:
             tables.schedules.edit(new.name).is_manual = True
             ctx.next_revision()
@@ -73,9 +91,8 @@ def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = ""
     schedule = begin_change(tables, found)
     schedule.is_manual = is_manual
     if was_retired:
-        if schedule.retired_by != version:  # otherwise its declaration was only late
-            continue_from_now(ctx, schedule)
-        schedule.pause = schedule.paused_by = None
+        end_retirement(ctx, schedule, version)
+    schedule.declarer = _merged(schedule.declarer, declarer)
     if schedule.timing != new.timing:
         _end_timing(ctx, schedule)
     schedule.timing, schedule.policy, schedule.target = new.timing, new.policy, new.target
@@ -85,6 +102,11 @@ def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = ""
     schedule.retry_ms = 0
     end_change(ctx, tables, schedule)
     return "updated"
+
+
+def _merged(old: Declarer | None, new: Declarer | None) -> Declarer | None:
+    """A put names only the queues. The applications that have adopted the schedule keep it."""
+    return new if old is None or new is None else old._replace(queues=new.queues)
 
 
 def _settings(one: Schedule, level: int) -> tuple[Any, ...]:

@@ -5,8 +5,9 @@ start them directly."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import field
+from functools import partial
 from typing import Any, Final
 
 from coord.common.pointers import MARK, STRAY_MARK
@@ -22,8 +23,13 @@ from coord.core.base.bounds import (
     validate_name,
 )
 from coord.core.base.context import Caller, Context
-from coord.core.base.levels import DECLARATIONS_LEVEL, MANUAL_SCHEDULES_LEVEL, SCHEDULES_LEVEL
-from coord.core.base.limits import LIMITS
+from coord.core.base.levels import (
+    DECLARATIONS_LEVEL,
+    FOLLOW_CODE_LEVEL,
+    MANUAL_SCHEDULES_LEVEL,
+    SCHEDULES_LEVEL,
+)
+from coord.core.base.limits import LIMITS, MAX_DECLARER_QUEUES, Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
 from coord.core.base.request import Done
@@ -41,6 +47,7 @@ from coord.core.schedules.firing import FIRE
 from coord.core.schedules.records import (
     MAX_TIME_MS,
     Backfill,
+    Declarer,
     Overlap,
     Policy,
     Schedule,
@@ -59,6 +66,7 @@ from coord.core.schedules.state import (
     schedule_tables,
     tables_size,
 )
+from coord.core.schedules.undeclared import adopt_stored, follow_catalog, is_undeclared
 from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.declarations import Declaration, Declared
 from coord.core.scheduling.versions import AppVersion, check_app_version
@@ -125,6 +133,7 @@ class PutSchedule:
     paused: bool = False
     version: AppVersion | None = field(default=None, hash=False)  # that declares it
     same_as: Timing | None = field(default=None, hash=False)  # it has the same due times
+    declared_in: tuple[str, ...] = field(default=(), hash=False)  # see `Declarer.queues`
 
 
 class SchedulePut(NamedTuple):
@@ -142,11 +151,18 @@ def _validate_put(command: PutSchedule, level: int) -> Rejected | None:
         validate_name("name", command.name)
         or _validate_timing(command.timing)
         or check_app_version(command.version)
+        or _validate_queues(command.declared_in)
         or check_range("catch_up_ms", catch_up_ms, _MIN_CATCH_UP_MS, LIMITS.max_duration_ms)
         or check_duration("jitter_ms", command.jitter_ms)
         or _validate_target(command.task, command.workflow)
         or _validate_payload(_payload_in(command))
     )
+
+
+def _validate_queues(queues: tuple[str, ...]) -> Rejected | None:
+    if len(queues) > MAX_DECLARER_QUEUES:
+        return too_large("declared_in", len(queues), MAX_DECLARER_QUEUES, "items")
+    return next(filter(None, [validate_name("declared_in", one) for one in queues]), None)
 
 
 def _validate_timing(timing: Timing) -> Rejected | None:
@@ -249,6 +265,7 @@ def _put(ctx: Context, tables: ScheduleTables, command: PutSchedule) -> Rejected
     policy, author = _policy_in(command), author_in(ctx, SCHEDULES_LEVEL)
     new = Schedule(name, command.timing, policy, target, payload, author, 0, ctx.wall_ms)
     share_settings(new)
+    new.declarer = Declarer(command.declared_in) if command.declared_in else None
     found = tables.schedules.get(name)
     refused = _check_quotas(ctx, tables, found, new)
     if refused is not None:
@@ -263,6 +280,7 @@ def _put(ctx: Context, tables: ScheduleTables, command: PutSchedule) -> Rejected
         if found is not None and found.timing == command.same_as:
             new.timing = found.timing
         outcome = store(ctx, tables, new, "" if command.version is None else command.version.name)
+        adopt_stored(ctx, tables, name, command.declared_in)
     if outcome != "unchanged" and ctx.rules is not None:  # every worker that starts sends a put
         ctx.rules.record_managing(command)
     return SchedulePut(outcome, ctx.revision)
@@ -286,6 +304,10 @@ def _without_level_9(command: PutSchedule) -> None:
     command.version = command.same_as = None
 
 
+def _without_queues(command: PutSchedule) -> None:
+    command.declared_in = ()
+
+
 def _exists(state: State, namespace: str, command: PutSchedule) -> bool:
     """Workers must be able to restart in a full cluster, to work off its backlog."""
     return (namespace, command.name) in schedule_tables(state).schedules
@@ -298,7 +320,11 @@ PUT: Final = CommandSpec(
     validate=_validate_put,
     grows=always,
     continues=_exists,
-    trims=(Trim(DECLARATIONS_LEVEL, _without_level_9, optional=True), *STORED_TASK_TRIMS),
+    trims=(
+        Trim(DECLARATIONS_LEVEL, _without_level_9, optional=True),
+        Trim(FOLLOW_CODE_LEVEL, _without_queues, optional=True),
+        *STORED_TASK_TRIMS,
+    ),
 )
 
 
@@ -353,6 +379,9 @@ def _resume(ctx: Context, tables: ScheduleTables, command: ResumeSchedule) -> Re
     if found.pause is None:
         return Done(ctx.revision)
     schedule = begin_change(tables, found)
+    declarer = schedule.declarer
+    if declarer is not None and (declarer.retired_ms or is_undeclared(tables, schedule)):
+        schedule.declarer = Declarer(declarer.queues)  # so that no restart pauses it again
     schedule.pause = schedule.paused_by = None
     continue_from_now(ctx, schedule)
     if schedule.backfill is not None:
@@ -512,9 +541,16 @@ BACKFILL: Final = CommandSpec(
     validate=_validate_backfill,
 )
 
+
+def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> ScheduleTables:
+    tables = make_tables(limits, parts)
+    tables.tasks.declared.on_change = partial(follow_catalog, tables)
+    return tables
+
+
 SCHEDULES: Final = Domain(
     "schedules",
-    tables=make_tables,
+    tables=_make_tables,
     commands=(PUT, PAUSE, RESUME, DELETE, TRIGGER, BACKFILL, FIRE),
     rebuild=rebuild,
     check=check,

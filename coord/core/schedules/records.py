@@ -13,7 +13,7 @@ from coord.core.base import legacy_messages
 from coord.core.base.authors import Author
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.refusal import Reason, Rejected
-from coord.core.base.sizes import labels_size
+from coord.core.base.sizes import ITEM_BYTES, labels_size
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.needs import Needs, decode_needs, encode_needs
 from coord.core.tasks.spec import TaskSpec
@@ -21,6 +21,7 @@ from coord.core.tasks.spec import TaskSpec
 MAX_TIME_MS: Final = 250_000_000_000_000  # before the year 9900, so that calendars can hold it
 NEVER: Final = 1 << 62
 _SCHEDULE_BYTES: Final = 900
+_DECLARER_BYTES: Final = 300
 _NEEDS_BYTES: Final = 400
 _NO_TASK: Final = TaskSpec("", b"")
 _OPTIONS: Final[tuple[str, ...]] = tuple(
@@ -94,6 +95,21 @@ class Backfill(NamedTuple):
     timing: Timing | None = None  # with which it began, if the schedule's has changed since
 
 
+class Declarer(NamedTuple):
+    """The code that declares a schedule. See `coord.core.schedules.undeclared`."""
+
+    queues: tuple[str, ...]  # only their workers count
+    applications: tuple[str, ...] = ()  # those that have adopted it
+    siblings: tuple[str, ...] = ()  # some other tasks of the last one
+    retired_ms: int = 0  # since when it is paused, if that is because no worker declares it
+
+    @property
+    def size(self) -> int:
+        """Its bytes in memory, including those of the index of applications."""
+        names = (*self.queues, *self.applications, *self.siblings)
+        return _DECLARER_BYTES + sum([ITEM_BYTES + len(name) for name in names])
+
+
 @dataclass(slots=True)
 class Schedule:
     """Every due time up to `after_ms` has been run, skipped or missed, and none after it."""
@@ -120,6 +136,7 @@ class Schedule:
     # While it is paused: the version whose deploy did that, or "" for an operator. None if that was
     # below level 14.
     paused_by: str | None = None
+    declarer: Declarer | None = None  # None if it was last stored by hand, or below level 15
     wake_ms: int = NEVER  # derived: its place in `ScheduleTables.agenda`
 
     @property
@@ -159,10 +176,11 @@ class Schedule:
 
     @property
     def size(self) -> int:
-        """Its bytes in memory. Only a put changes this."""
+        """Its bytes in memory. Only a put and an adoption change this."""
         target = self.target
         size = _SCHEDULE_BYTES + len(self.name[1]) + len(self.timing.cron) + len(self.payload)
         size += labels_size(tuple([(key, str(value)) for key, value in target.labels]))
+        size += 0 if self.declarer is None else self.declarer.size
         return size if target.needs is None else size + _NEEDS_BYTES
 
 
@@ -236,6 +254,8 @@ def encode_schedule(name: Name, one: Schedule) -> Row:
         backfill_row,
     )
     earlier = tuple([(tuple(timing), end_ms) for timing, end_ms in one.earlier])
+    if one.declarer is not None:
+        return (*row, earlier, one.is_manual, one.paused_by, tuple(one.declarer))
     if one.paused_by is not None:
         return (*row, earlier, one.is_manual, one.paused_by)
     if one.is_manual:
@@ -253,6 +273,9 @@ def decode_schedule(row: GivenRow) -> tuple[Name, Schedule]:
         one.earlier = tuple([(Timing(*old), end_ms) for old, end_ms in row[17]])
     one.is_manual = len(row) > 18 and row[18]
     one.paused_by = row[19] if len(row) > 19 else None
+    if len(row) > 20:
+        queues, applications, siblings, retired_ms = row[20]
+        one.declarer = Declarer(tuple(queues), tuple(applications), tuple(siblings), retired_ms)
     if run is not None:
         one.last_run = Run(*run)
     if problem is not None:

@@ -39,6 +39,7 @@ class ScheduleTables:
     """The schedules, and the totals of all that ever existed. It implements `overlap.Schedules`."""
 
     __slots__ = (
+        "adopted",
         "agenda",
         "awaited",
         "blocked",
@@ -63,6 +64,7 @@ class ScheduleTables:
         # has nothing to compute. No command reads it.
         self.agenda: SortedKeys[tuple[int, Name]] = SortedKeys()
         self.awaited: dict[int, Name] = {}
+        self.adopted: dict[Name, set[Name]] = {}  # the schedules of each application
         self.size = 0
         self.paused = 0
         self.blocked = 0
@@ -168,6 +170,14 @@ class ScheduleTables:
             del usage[namespace]
         self.paused += sign * (schedule.pause is not None)
         self.blocked += sign * is_blocked(schedule)
+        if schedule.declarer is not None:
+            for application in schedule.declarer.applications:
+                if sign > 0:
+                    self.adopted.setdefault((namespace, application), set()).add(schedule.name)
+                    continue
+                self.adopted[namespace, application].remove(schedule.name)
+                if not self.adopted[namespace, application]:
+                    del self.adopted[namespace, application]
 
 
 def is_blocked(schedule: Schedule) -> bool:
@@ -219,6 +229,10 @@ def check(state: State) -> None:
         sum([is_blocked(one) for one in known]),
     )
     invariant(counts == (tables.size, tables.paused, tables.blocked), "counts of schedules", counts)
+    adopted = {(at[1], name) for at, names in tables.adopted.items() for name in names}
+    declared = [(one.declarer.applications, one.name) for one in known if one.declarer]
+    expected = {(at, name) for applications, name in declared for at in applications}
+    invariant(adopted == expected, "schedules of applications", sorted(adopted))
     for one in known:
         is_ahead = not one.next_ms or one.next_ms > one.after_ms
         invariant(is_ahead, "next due time is after the position", one.name)

@@ -26,6 +26,7 @@ from coord.core.scheduling.limits.limits import (
     encode_override,
     encode_rekeying,
 )
+from coord.core.scheduling.mentions import Mentions
 from coord.core.scheduling.needs import ORDERED, Needs
 from coord.core.scheduling.policies import Turns, decode_turns, encode_turns
 from coord.core.scheduling.tenants import (
@@ -68,6 +69,7 @@ class SchedulingTables:
         "limit_keyed",
         "limit_keys",
         "limits",
+        "mentions",
         "overridden",
         "overrides",
         "rekeyings",
@@ -100,6 +102,7 @@ class SchedulingTables:
         )
         self.versions = Versions()  # `coord.core.deployments` lists its table
         # ---- derived
+        self.mentions = Mentions()
         self.keyed: dict[Name, None] = {}  # limits that have keys, or had them until now
         self.keys: dict[KeyName, Key] = {}  # those that ready tasks need
         self.overridden: dict[Name, int] = {}  # the number of overrides of a limit; never 0

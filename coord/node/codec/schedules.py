@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from coord.core.base.levels import SCHEDULES_LEVEL
+from coord.core.base.limits import MAX_DECLARER_QUEUES
 from coord.core.schedules.commands import (
     BackfillSchedule,
     DeleteSchedule,
@@ -59,6 +60,7 @@ def _put(m: pb.PutScheduleRequest) -> PutSchedule:
         m.paused,
         app_version_in(m),
         _timing_in(m.same_as) if m.HasField("same_as") else None,
+        tuple(m.declared_in[: MAX_DECLARER_QUEUES + 1]),  # enough to be refused
     )
 
 

@@ -112,6 +112,7 @@ def token(days_left: float, user: str = "shop", **changes: Any) -> TokenInfo:
 
 def schedule(next_in_days: float, **changes: Any) -> Any:
     fields = {"name": "s", "state": "waiting", "cron": "0 3 * * *", "tz": "", "every_ms": 0}
+    fields["retired_by"] = ""
     return SimpleNamespace(**fields | changes, next_unix_ms=(in_days(next_in_days),))
 
 
@@ -167,6 +168,7 @@ FAULTS = [
     ("cleanups", WARNING, "dead task t7", evidence(stalled=["t7"])),
     ("releases", WARNING, "such as t7", evidence(unserved=[Unserved("ab", "q", "t7")])),
     ("schedules", WARNING, "its next run is in 40 d", evidence(schedules=[schedule(40)])),
+    ("undeclared", WARNING, "'s' is paused", evidence(schedules=[schedule(0, retired_by="2")])),
     (
         "ownership",
         Status.WARNING,

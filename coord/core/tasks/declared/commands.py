@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from dataclasses import field, replace
+from hashlib import blake2b
 from itertools import islice
 from typing import Any, Final
 
@@ -14,17 +15,24 @@ from coord.core.base.authors import refuse_task_token
 from coord.core.base.bounds import check_items, invalid, too_large, validate_name
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
-from coord.core.base.levels import CLEANUP_DELAY_LEVEL, EARLY_TASKS_LEVEL, TYPE_HANDLERS_LEVEL
+from coord.core.base.levels import (
+    CLEANUP_DELAY_LEVEL,
+    EARLY_TASKS_LEVEL,
+    FOLLOW_CODE_LEVEL,
+    TYPE_HANDLERS_LEVEL,
+)
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, session_required
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
 from coord.core.domain import Chore, CommandSpec, Domain, Holding, Trim, under_way
+from coord.core.scheduling.declarations import MAX_DECLARATIONS
+from coord.core.scheduling.mentions import Mention, Mentions
 from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
 from coord.core.tasks.declared.catching_up import catch_up
-from coord.core.tasks.declared.records import Catalog, TaskType, size_of_types
+from coord.core.tasks.declared.records import Catalog, TaskType, size_of_code, size_of_types
 from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerKey, precedence
 from coord.core.tasks.declared.validation import check_type
 from coord.core.tasks.records import task_id_of
@@ -32,6 +40,7 @@ from coord.core.tasks.tables import TaskTables
 
 _DECLARER_BYTES: Final = 300
 _TYPE_US: Final = 100
+_MENTION_US: Final = 30
 _SEARCH_US: Final = 2_000
 _TASKS_EXAMINED: Final = 2_000
 _TASKS_REPORTED: Final = 10
@@ -60,10 +69,25 @@ class DeclareTaskTypes:
     fingerprint: str
     types: tuple[TaskType, ...] = ()
     code: str = ""
+    application: str = field(default="", hash=False)
+    schedules: tuple[str, ...] = field(default=(), hash=False)
+
+    @property
+    def mentions(self) -> list[Mention]:
+        """As in its `Catalog`."""
+        return [(name, ()) for name in sorted(set(self.schedules))]
+
+    @property
+    def size(self) -> int:
+        """The bytes of its `Catalog`."""
+        return size_of_types(self.types) + size_of_code(self.application, self.mentions)
 
     @property
     def build(self) -> str:
         """The last part of its `CatalogKey`."""
+        if any(rest := (self.application, self.mentions)):
+            digest = blake2b(ascii(rest).encode(), digest_size=8).hexdigest()
+            return f"{self.fingerprint}/{self.code}/{digest}"
         return f"{self.fingerprint}/{self.code}" if self.code else self.fingerprint
 
 
@@ -80,6 +104,8 @@ def _validate(command: DeclareTaskTypes, level: int) -> Rejected | None:
         or validate_name("version", command.version, empty_allowed=True)
         or validate_name("fingerprint", command.fingerprint)
         or validate_name("code", command.code, empty_allowed=True)
+        or validate_name("application", command.application, empty_allowed=True)
+        or _check_count("schedules", len(command.schedules))
         or (check_items("types", command.types, check_type) if command.types else None)
     )
     if refused is not None:
@@ -87,8 +113,12 @@ def _validate(command: DeclareTaskTypes, level: int) -> Rejected | None:
     names = [name for one in command.types for name in (one.name, *one.aliases)]
     if len(set(names)) < len(names):
         return invalid("types", "types must have distinct names and aliases")
-    size, limit = size_of_types(command.types), LIMITS.max_declaration_bytes
+    size, limit = command.size, LIMITS.max_declaration_bytes
     return too_large("types", size, limit, "bytes") if size > limit else None
+
+
+def _check_count(name: str, count: int) -> Rejected | None:
+    return too_large(name, count, MAX_DECLARATIONS, "items") if count > MAX_DECLARATIONS else None
 
 
 def _declare(
@@ -104,23 +134,28 @@ def _declare(
     if key not in declared.catalogs:
         if not command.types:
             return TypesDeclared(declared=False)
-        size = size_of_types(command.types)
+        size = command.size
         if refused := _make_room(ctx, tables, queue, size):
             return refused
         new = _new_names(tables, queue, command.types)
         earlier = _earlier_tasks(tables, queue, new)
         if new and ctx.level >= EARLY_TASKS_LEVEL and _has_waiting_tasks(tables, queue):
             declared.catch_up(queue, 0)
-        declared.catalogs.insert(key, Catalog(key, command.version, command.types, size=size))
+        created = Catalog(key, command.version, command.types, application=command.application)
+        created.schedules = frozenset(command.schedules)
+        declared.catalogs.insert(key, created)
         declared.index(declared.catalogs[key])
     catalog = declared.catalogs.edit(key)
     catalog.workers += 1
+    if catalog.workers == 1:  # before the session's former catalog leaves
+        tables.tasks.scheduling.mentions.count(queue, catalog.mentions, 1)
     if declarer in declared.declarers:
         _withdraw(ctx, tables, declarer, SessionEnd.CLOSED)
     declared.declarers.insert(declarer, key)
     tables.tasks.sessions.hold(ctx.session_id, DECLARATION, declarer)
     _touch(ctx, tables, catalog)
     if catalog.workers == 1:
+        _follow(ctx, tables, catalog)
         for one in list(declared.ranked[queue]):
             if not one.workers and _supersedes(ctx, tables, catalog, one):
                 declared.remove(one)
@@ -135,10 +170,17 @@ def _withdraw(ctx: Context, tables: TypeTables, declarer: DeclarerKey, why: Sess
     if catalog.workers:
         return
     _touch(ctx, tables, catalog)
+    tables.tasks.scheduling.mentions.count(catalog.key[:2], catalog.mentions, -1)
+    _follow(ctx, tables, catalog)
     for one in declared.ranked[catalog.key[:2]]:
         if one.workers and _supersedes(ctx, tables, one, catalog):
             declared.remove(catalog)
             return
+
+
+def _follow(ctx: Context, tables: TypeTables, catalog: Catalog) -> None:
+    """Apply what the workers declare, after a catalog has got its first one or lost its last."""
+    tables.declared.on_change(ctx, catalog)
 
 
 def _touch(ctx: Context, tables: TypeTables, catalog: Catalog) -> None:
@@ -247,7 +289,9 @@ def _refuse_task_token(
 
 
 def _cost(state: State, namespace: str, command: DeclareTaskTypes) -> int:
-    return _SEARCH_US + len(command.types) * _TYPE_US if command.types else 0
+    adopted = state.parts["schedules"].adopted.get((namespace, command.application), ())
+    following = (len(command.schedules) + len(adopted)) * _MENTION_US
+    return following + (_SEARCH_US + len(command.types) * _TYPE_US if command.types else 0)
 
 
 def _has_types(command: DeclareTaskTypes) -> bool:
@@ -266,6 +310,10 @@ def _without_cleanup_delay(command: DeclareTaskTypes) -> None:
     )
 
 
+def _without_mentions(command: DeclareTaskTypes) -> None:
+    command.application, command.schedules = "", ()
+
+
 DECLARE: Final = CommandSpec(
     DeclareTaskTypes,
     _declare,
@@ -282,6 +330,7 @@ DECLARE: Final = CommandSpec(
     trims=(
         Trim(TYPE_HANDLERS_LEVEL, _without_definitions, optional=True),
         Trim(CLEANUP_DELAY_LEVEL, _without_cleanup_delay),
+        Trim(FOLLOW_CODE_LEVEL, _without_mentions, optional=True),
     ),
 )
 
@@ -307,6 +356,13 @@ def _rebuild(ctx: Context, tables: TypeTables) -> None:
         declared.catalogs[key].workers += 1
     for queue in declared.ranked:
         declared.rank(queue)
+    _count_mentions(declared, tables.tasks.scheduling.mentions)
+
+
+def _count_mentions(declared: Declarations, mentions: Mentions) -> None:
+    for catalog in declared.catalogs.values():
+        if catalog.workers:
+            mentions.count(catalog.key[:2], catalog.mentions, 1)
 
 
 def _check(state: State) -> None:
@@ -321,6 +377,9 @@ def _check(state: State) -> None:
     invariant(list(declared.queues) == sorted(ranked), "queues with catalogs", list(ranked))
     size = sum([one.size for one in declared.catalogs.values()])
     invariant(size == declared.size, "size of catalogs", declared.size)
+    _count_mentions(declared, mentions := Mentions())
+    is_counted = mentions.counts == state.task_tables.scheduling.mentions.counts
+    invariant(is_counted, "mentions of catalogs", list(mentions.counts))
     for serial, queue in declared.waiting.items():
         invariant(declared.catching_up.get(queue) == serial, "a catch-up waits at its task", queue)
     for session_id, _ in declared.declarers:

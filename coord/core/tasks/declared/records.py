@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import field, fields
 from typing import Any, Final
 
 from coord.common.records import NamedTuple, dataclass
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import GivenRow, Row
+from coord.core.scheduling.mentions import Mention
 from coord.core.scheduling.needs import decode_needs, encode_needs
 from coord.core.tasks.spec import TaskSpec
 
+_MENTION_BYTES: Final = 400
 NO_OPTIONS: Final = TaskSpec("", b"")
 UNDECLARABLE: Final = ("queue", "type", "payload", "payload_form", "idempotency_key")
 _NOT_SCALARS: Final = (*UNDECLARABLE, "labels", "needs")
@@ -19,7 +22,8 @@ _SCALARS: Final[tuple[str, ...]] = tuple(
 )
 
 CatalogKey = tuple[str, str, str]
-"""A namespace, a queue and a fingerprint, followed by "/" and the code if that is known."""
+"""A namespace, a queue and a fingerprint, followed by "/" and the code if that is known, and by a
+digest of what that code declares besides its types."""
 
 
 class Parameter(NamedTuple):
@@ -97,10 +101,17 @@ class Catalog:
     types: tuple[TaskType, ...]
     revision: int = 0
     seen_ms: int = 0
+    application: str = ""
+    schedules: frozenset[str] = frozenset()
     # ---- derived
     workers: int = 0
     size: int = 0
     by_name: dict[str, TaskType] = field(default_factory=dict)  # including aliases
+
+    @property
+    def mentions(self) -> list[Mention]:
+        """What its code declares besides the types."""
+        return [(name, ()) for name in sorted(self.schedules)]
 
 
 def scalars_of(spec: TaskSpec) -> list[tuple[str, Any]]:
@@ -113,6 +124,11 @@ def size_of_types(types: tuple[TaskType, ...]) -> int:
     return sum([_size(_type_row(one)) for one in types])
 
 
+def size_of_code(application: str, mentions: Iterable[Mention]) -> int:
+    """Return the approximate bytes of the rest of a catalog, including its `Mentions`."""
+    return len(application) + sum([_MENTION_BYTES + _size(one) for one in mentions])
+
+
 def _size(value: Any) -> int:
     if isinstance(value, tuple):
         return ITEM_BYTES + sum([_size(one) for one in value])
@@ -120,12 +136,17 @@ def _size(value: Any) -> int:
 
 
 def encode_catalog(key: CatalogKey, one: Catalog) -> Row:
-    return (*key, one.version, tuple(map(_type_row, one.types)), one.revision, one.seen_ms)
+    row = (*key, one.version, tuple(map(_type_row, one.types)), one.revision, one.seen_ms)
+    code = (one.application, tuple(sorted(one.schedules)))
+    return (*row, *code) if any(code) else row
 
 
 def decode_catalog(row: GivenRow) -> tuple[CatalogKey, Catalog]:
     key = (row[0], row[1], row[2])
-    return key, Catalog(key, row[3], tuple(map(_type_in, row[4])), row[5], row[6])
+    one = Catalog(key, row[3], tuple(map(_type_in, row[4])), row[5], row[6])
+    if len(row) > 7:
+        one.application, one.schedules = row[7], frozenset(row[8])
+    return key, one
 
 
 def _type_row(one: TaskType) -> Row:

@@ -6,8 +6,10 @@ outlives its workers, because tasks are also submitted while none runs."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final
 
+from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
@@ -18,6 +20,7 @@ from coord.core.tasks.declared.records import (
     TaskType,
     decode_catalog,
     encode_catalog,
+    size_of_code,
     size_of_types,
 )
 from coord.core.tasks.spec import TaskSpec
@@ -37,6 +40,7 @@ class Declarations:
         "catalogs",
         "catching_up",
         "declarers",
+        "on_change",
         "queues",
         "ranked",
         "size",
@@ -63,6 +67,8 @@ class Declarations:
         # The number of catalogs with options, by namespace, queue and type.
         self.affected: dict[tuple[str, str, str], int] = {}
         self.size = 0  # bytes of all catalogs
+        # The domain of schedules reacts when a catalog gets its first worker or loses its last.
+        self.on_change: Callable[[Context, Catalog], None]
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
@@ -120,6 +126,7 @@ class Declarations:
         queue = catalog.key[:2]
         catalog.by_name = {name: one for one in catalog.types for name in (one.name, *one.aliases)}
         catalog.size = size_of_types(catalog.types)
+        catalog.size += size_of_code(catalog.application, catalog.mentions)
         self.size += catalog.size
         self._count(catalog, 1)
         if queue not in self.ranked:
