@@ -5,23 +5,19 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import field, replace
+from dataclasses import field
 from typing import Final, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
+from agentnode.base.declared_limits import define_limit
 from agentnode.base.ports import BlobsApi, CoordError, DefinitionsApi, NamedLimitsApi
 from agentnode.base.spending import BUDGET
-from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.version import running_version
-from coord.client import LimitBudget, NotFoundError, PermissionDeniedError, Rate
-from coord.client.deployments import declaring
-from coord.common.advice import Option, cited, command_line
+from coord.client import LimitBudget, NotFoundError, Rate
 from coord.common.records import dataclass
 from coord.pb.workflow_pb2 import WorkflowDefinition
 
 T = TypeVar("T")
-
-_BURST_MS: Final = 100  # see `Rate`
 
 
 class Client(Protocol):
@@ -55,7 +51,7 @@ _is_outdated = False
 
 
 def keep_existing_rates() -> None:
-    """Let this process, which runs an earlier release, only create the rates that are missing."""
+    """Let this process, which runs an earlier release, only create the limits that are missing."""
     global _is_outdated  # noqa: PLW0603
     _is_outdated = True
 
@@ -66,13 +62,13 @@ def is_outdated() -> bool:
 
 
 async def with_prerequisites(
-    client: Client, needed: Prerequisites, call: Callable[[], Awaitable[T]]
+    client: Client, needed: Prerequisites, call: Callable[[], Awaitable[T]], *, is_old: bool
 ) -> T:
     """Return what a call returns that needs all this. Definitions are stored only if the cluster
     does not know one of them."""
     if not needed:
         return await call()
-    async with limits_defined(client, needed):
+    async with limits_defined(client, needed, is_old=is_old):
         try:
             return await call()
         except CoordError as error:
@@ -84,19 +80,18 @@ async def with_prerequisites(
 
 
 @asynccontextmanager
-async def limits_defined(client: Client, needed: Prerequisites) -> AsyncIterator[None]:
+async def limits_defined(
+    client: Client, needed: Prerequisites, *, is_old: bool = False
+) -> AsyncIterator[None]:
     """Submit tasks or start workflows in the block. The first time that a client does so, the
-    cluster is told their rates and budgets."""
+    cluster is told their rates and budgets. With `is_old`, they come from an earlier release, so
+    only missing limits are created."""
     known, version = _defined.setdefault(client, {}), running_version.get()
-    for name, rate in needed.rates.items():
-        if known.get(name) != (rate, version):
-            with declaring(version):
-                await _define_rate(client, name, rate)
-            known[name] = (rate, version)
-    for workflow, budget in needed.budgets.items():
-        if f"{workflow}{BUDGET}" not in known:
-            await _define_budget(client, workflow, budget)
-            known[f"{workflow}{BUDGET}"] = budget
+    wanted = limits_of(needed) if needed.rates or needed.budgets else {}
+    for name, value in wanted.items():
+        if known.get(name) != (value, version):
+            await define_limit(client, name, value, only_creates=is_old or _is_outdated)
+            known[name] = (value, version)
     try:
         yield
     except NotFoundError:
@@ -105,66 +100,6 @@ async def limits_defined(client: Client, needed: Prerequisites) -> AsyncIterator
         raise
 
 
-def is_same_rate(stored: Rate | None, wanted: Rate) -> bool:
-    """Return whether a limit has a rate. The cluster fills in the default burst."""
-    usual = max(1, wanted.count * _BURST_MS // max(1, wanted.period_ms))
-    return stored in (wanted, replace(wanted, burst=wanted.burst or usual))
-
-
-async def _define_rate(client: Client, name: str, rate: Rate) -> None:
-    """Set the rate of a limit. Its other parts stay as an operator has set them."""
-    try:
-        found = await client.limits.get(name)
-    except NotFoundError:
-        await client.limits.set(name, rate=rate)
-    else:
-        is_same = is_same_rate(found.rate, rate)
-        if _is_outdated or (is_same and running_version.get() is None):
-            return
-        try:  # a version also declares an equal rate, for a later rollback
-            await client.limits.set(
-                name,
-                rate=rate,
-                slots=found.slots,
-                budget=found.budget,
-                breaker=found.breaker,
-                by=found.by,
-            )
-        except PermissionDeniedError:
-            if not is_same:  # otherwise the right to read the limit is enough
-                raise
-
-
-async def _define_budget(client: Client, workflow: str, budget: LimitBudget) -> None:
-    """Make a limit that holds the budget of each workflow with this name by itself, together with
-    all workflows in it. One that exists stays as it is, because somebody may have raised it."""
-    name = f"{workflow}{BUDGET}"
-    try:
-        found = await client.limits.get(name)
-    except NotFoundError:
-        await client.limits.set(name, budget=budget, by=f"workflow:{workflow}")
-        return
-    if (stored := found.budget) is None:
-        return
-    is_less_strict = budget.hard > stored.hard
-    has_other_months = budget.per and (budget.per, budget.timezone) != (stored.per, stored.timezone)
-    if stored.amount != budget.amount or is_less_strict or has_other_months:
-        options = (
-            ("--budget", budget.amount),
-            *_options_of(budget),
-            ("--by", f"workflow:{workflow}"),
-        )
-        warn_once_per_process(
-            f"workflow {workflow!r} declares a budget of {_described(budget)}, but its runs get"
-            f" {_described(stored)} from the existing limit. To apply the declared budget, run"
-            f" {cited('coord limit set', name, *options)}"
-        )
-
-
-def _options_of(budget: LimitBudget) -> list[Option]:
-    period = [("--per", budget.per), ("--timezone", budget.timezone or None)] if budget.per else []
-    return [*period, ("--hard", budget.hard)]
-
-
-def _described(budget: LimitBudget) -> str:
-    return command_line("", budget.amount, *_options_of(budget))
+def limits_of(needed: Prerequisites) -> dict[str, Rate | LimitBudget]:
+    """Return the rates and budgets by the names of their limits."""
+    return {**needed.rates, **{f"{name}{BUDGET}": one for name, one in needed.budgets.items()}}

@@ -23,7 +23,7 @@ from agentnode.handler.workflow_input import Input, Part, Payload, composed
 from agentnode.ownership.owners import Owners, StoredName
 from agentnode.replay.journal.inputs.capture import Redact
 from agentnode.replay.journal.source import source_mark
-from coord.client import AppVersion, Client, Delivery, TaskSpec
+from coord.client import AppVersion, Client, Delivery, LimitBudget, TaskSpec
 from coord.client.serializer.annotations import annotation_of, signature_of
 from coord.client.serializer.dropping import dropped_fields, without_dropped
 
@@ -218,6 +218,7 @@ class Registry:
         self._entry = ""  # the module from which a command has loaded it
         # The agent's workflows by name, each with a function that discards its cached graph.
         self._workflows: dict[str, Callable[[], None]] = {}
+        self._budgets: dict[str, LimitBudget | None] = {}  # of those workflows
         self._declarations = Declarations()
         self._owners = Owners(self, is_versioned=bool(self.version))
         self._revision = 0  # counts declarations

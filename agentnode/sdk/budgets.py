@@ -17,7 +17,7 @@ class WorkflowBudget:
 
     Tasks report their spending with `ctx.charge("research/budget", micro("0.02"))`, where
     "research" is the workflow's name. Once the budget is exhausted, none of the run's tasks start
-    until you raise it with `coord limit set`. The other options are those of
+    until you raise it, in the code or with `coord limit set`. The other options are those of
     `coord.client.LimitBudget`.
     """
 

@@ -121,6 +121,7 @@ class WorkflowFunction(Generic[P, R]):
         import_module("coord.workflow.schemas")
         if registry is not None:
             registry._add_workflow(name, self._discard_graph)
+            registry._budgets[name] = None if budget is None else budget._limit
 
     def _discard_graph(self) -> None:
         """A notebook has replaced a function, whose options and types the graph may contain."""
@@ -245,7 +246,7 @@ class WorkflowFunction(Generic[P, R]):
         return await client.workflows.upgrade_all(self, state, attributes=attributes)
 
     async def define_limits(self, client: Client) -> None:
-        """Create the rate limits and budgets that the definition uses. `start` and `upgrade` do
+        """Declare the rate limits and budgets that the definition uses. `start` and `upgrade` do
         this automatically."""
         async with limits_defined(client, self._drawn[0].prerequisites):
             pass

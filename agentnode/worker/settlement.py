@@ -187,7 +187,8 @@ class Settlement:
         if len(result) > MAX_INLINE_BYTES:
             result = await self._client.blobs.upload_value(result, task_id=held.claim.task_id)
         complete = partial(self._tasks.complete, held.claim, result, commit=outcome.commit)
-        await with_prerequisites(self._client, outcome.prerequisites, complete)
+        is_old = held.claim.is_behind
+        await with_prerequisites(self._client, outcome.prerequisites, complete, is_old=is_old)
 
     async def _report_failure(self, held: HeldTask, failed: Failed) -> Ending:
         fail = partial(

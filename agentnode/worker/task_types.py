@@ -12,23 +12,25 @@ import hashlib
 import inspect
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict
 from math import inf
 from pathlib import PurePath
 from typing import Final
 
 from agentnode.base.declarations import Declaration
+from agentnode.base.declared_limits import define_limit
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, is_worth_repeating
-from agentnode.base.prerequisites import Prerequisites, is_same_rate, limits_defined
-from agentnode.base.version import running_version
+from agentnode.base.prerequisites import Prerequisites, limits_of
 from agentnode.handler.registry import Handler, Registry
 from agentnode.interpreter.functions import globals_of
 from agentnode.worker.application import application_of
-from coord.client import Client, InvalidArgumentError, NotFoundError, PermissionDeniedError, Rate
-from coord.client.deployments import declaring
+from coord.client import Client, InvalidArgumentError, LimitBudget, Rate
+from coord.client.limits import budget_message
 from coord.client.tasks.task_types import CONFLICT_REMEDY, declare_types
 from coord.common.records import dataclass
 from coord.pb import task_type_pb2 as pb
+from coord.pb.scheduling_pb2 import Rate as RateMessage
 
 _RETRY_S: Final = 0.5
 _REFUSED_S: Final = 60.0
@@ -45,7 +47,7 @@ class _Catalog:
     """The types of one queue. `session_id` is the session that has declared them."""
 
     request: pb.DeclareTaskTypesRequest
-    rates: Mapping[str, Rate]
+    limits: Mapping[str, Rate | LimitBudget]
     session_id: int = 0
     refusal: str = ""
     recheck_at_s: float = inf  # when the cluster may know of more conflicts
@@ -109,8 +111,9 @@ class TypeDeclarer:
         await self._list_schedules(whole)
         reply = await declare_types(core, _short(whole))
         is_new = not (reply.declared or reply.known)
-        for name, rate in catalog.rates.items():
-            await self._define_rate(name, rate, is_new=is_new)
+        for name, value in catalog.limits.items():
+            queue = whole.queue if name in whole.rates or name in whole.budgets else ""
+            await self._define_limit(name, value, queue, is_new=is_new)
         if reply.declared:
             return reply
         while True:
@@ -141,30 +144,17 @@ class TypeDeclarer:
         request.schedules[:] = sorted(names)[:_MAX_LISTED]
         request.application = application if len(names) <= _MAX_LISTED else ""
 
-    async def _define_rate(self, name: str, rate: Rate, *, is_new: bool) -> None:
-        """Create a function's rate limit. Only a new build changes an existing one, so a restart
-        keeps an operator's setting. The cluster applies a version's rate while it is current."""
-        client = self._client
+    async def _define_limit(
+        self, name: str, value: Rate | LimitBudget, queue: str, *, is_new: bool
+    ) -> None:
         try:
-            with contextlib.suppress(NotFoundError):
-                is_same = is_same_rate((await client.limits.get(name)).rate, rate)
-                if is_same:
-                    if is_new and (version := running_version.get()):
-                        # For a rollback. `limits_defined` skips a rate set before an upgrade.
-                        with declaring(version), contextlib.suppress(PermissionDeniedError):
-                            await client.limits.set(name, rate=rate)
-                    return
-                if not is_new:
-                    log.warning("limit keeps a rate that differs from the decorator's", limit=name)
-                    return
-            async with limits_defined(client, Prerequisites(rates={name: rate})):
-                pass
+            await define_limit(self._client, name, value, queue=queue, is_restart=not is_new)
         except CoordError as error:
             if is_worth_repeating(error):
                 raise
-            log.warning(
-                "could not set a task's rate: use `coord limit set`", limit=name, error=str(error)
-            )
+            if isinstance(value, Rate):  # a budget is created by the first start of its workflow
+                event = "could not set a task's rate: use `coord limit set`"
+                log.warning(event, limit=name, error=str(error))
 
 
 def _short(whole: pb.DeclareTaskTypesRequest) -> pb.DeclareTaskTypesRequest:
@@ -174,6 +164,8 @@ def _short(whole: pb.DeclareTaskTypesRequest) -> pb.DeclareTaskTypesRequest:
         code=whole.code,
         application=whole.application,
         schedules=whole.schedules,
+        rates=whole.rates,
+        budgets=whole.budgets,
     )
 
 
@@ -218,6 +210,7 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
         definitions.append(_definition(handler))
         await asyncio.sleep(0)  # a schema can take milliseconds
     catalogs, usual = [], registry.queues
+    budgets = {name: one for name, one in registry._budgets.items() if one is not None}
     for queue in dict.fromkeys(queues):
         request = pb.DeclareTaskTypesRequest(queue=queue, version=registry.version)
         rates, default = dict[str, Rate](), registry.find("", queue)
@@ -233,12 +226,25 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
                 own.rate_limit = f"{handler.queue if own.unlisted else queue}/{handler.name}"
                 rates |= {} if own.unlisted else {own.rate_limit: one.rate}
         content = request.SerializeToString(deterministic=True) + repr(rates).encode()
-        # The code is separate, so that an edit alone does not reset a rate: see `_define_rate`.
+        # The code is separate, so that an edit alone is a restart to `define_limit`.
         request.fingerprint, request.code = _hash(content), _hash(repr(definitions).encode())
         for own, definition in zip(request.types, definitions, strict=True):
             own.definition = definition
-        catalogs.append(_Catalog(request, rates))
+        limits = limits_of(Prerequisites(rates=rates, budgets=budgets))
+        if application_of(registry):  # a script does not replace the values of connected workers
+            _list_limits(request, limits)
+        catalogs.append(_Catalog(request, limits))
     return catalogs
+
+
+def _list_limits(
+    request: pb.DeclareTaskTypesRequest, limits: Mapping[str, Rate | LimitBudget]
+) -> None:
+    for name, value in list(limits.items())[:_MAX_LISTED]:
+        if isinstance(value, Rate):
+            request.rates[name].CopyFrom(RateMessage(**asdict(value)))
+        else:
+            request.budgets[name].CopyFrom(budget_message(value))
 
 
 def _hash(content: bytes) -> str:

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import builtins
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import asdict, is_dataclass
 from typing import Final
 
@@ -42,6 +45,18 @@ _OUTCOMES: Final = {
 }
 LONGEST_PAUSE_MS: Final = 366 * 86_400_000
 
+_from_code: ContextVar[pb.LimitDeclarer | None] = ContextVar("from_code", default=None)
+
+
+@contextmanager
+def from_code(queue: str, *, is_restart: bool) -> Iterator[None]:
+    """For the SDK: the block sets declared rates and budgets. See coord.v1.LimitDeclarer."""
+    token = _from_code.set(pb.LimitDeclarer(queue=queue, is_restart=is_restart))
+    try:
+        yield
+    finally:
+        _from_code.reset(token)
+
 
 class Limits:
     """Manage named limits, which apply across all queues. A task that names a limit, as in
@@ -63,7 +78,8 @@ class Limits:
     ) -> None:
         """Create or replace a limit. Parts that you omit are removed, but current usage and
         spending stay counted. `slots` caps concurrent use. A budget cannot be combined with slots
-        or a rate.
+        or a rate. A rate or budget that differs from the one in the code overrides it, until you
+        set that one again.
 
         `by` names a task label. The limit then applies separately to each value of that label,
         called a key: `slots=1, by="user"` runs one task per user at a time. Tasks without the label
@@ -84,10 +100,11 @@ class Limits:
                 name=name,
                 slots=slots,
                 rate=None if rate is None else pb.Rate(**asdict(rate)),
-                budget=None if budget is None else _budget_message(budget),
+                budget=None if budget is None else budget_message(budget),
                 breaker=None if breaker is None else pb.Breaker(**asdict(breaker)),
                 by=by,
                 version=declarer(),
+                declarer=_from_code.get(),
             )
 
         await self._core.write(SET_LIMIT, build, timeout_ms)
@@ -304,6 +321,7 @@ def _limit(info: pb.LimitInfo) -> LimitInfo:
         by=info.by,
         keys_in_use=info.keys_in_use,
         changing=info.changing,
+        origin=info.origin,
         resets_at_unix_ms=info.resets_at_unix_ms,
     )
 
@@ -314,7 +332,8 @@ def _budget(m: pb.Budget) -> LimitBudget:
     )
 
 
-def _budget_message(budget: LimitBudget) -> pb.Budget:
+def budget_message(budget: LimitBudget) -> pb.Budget:
+    """Return a budget as a message."""
     return pb.Budget(
         amount=budget.amount,
         period_ms=budget.period_ms,

@@ -124,6 +124,7 @@ class LimitInfo:
     keys_in_use: int = 0  # keys held by running tasks
     changing: bool = False  # tasks are being rekeyed, and none start until that finishes
     resets_at_unix_ms: int = 0  # when the budget next resets; 0 if it never does
+    origin: str = ""  # of its rate or budget: "declaration", "operator", or else unknown
 
 
 @dataclass(frozen=True, slots=True)

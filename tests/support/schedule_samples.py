@@ -9,7 +9,7 @@ from coord.core.mailboxes.settings import SetAgent
 from coord.core.schedules import commands
 from coord.core.schedules.firing import FireSchedule
 from coord.core.schedules.records import Timing
-from coord.core.scheduling.commands import SetLimit
+from coord.core.scheduling.commands import LimitDeclarer, SetLimit
 from coord.core.scheduling.versions import AppVersion
 from coord.core.tasks.declared.commands import DeclareTaskTypes
 from coord.core.tasks.spec import TaskSpec
@@ -132,5 +132,26 @@ DECLARER_FIELDS: list[tuple[K, Message, Command]] = [
         K.DECLARE_TASK_TYPES,
         DeclareTaskTypesRequest(header=HEADER, queue="q", application="a", schedules=["s"]),
         DeclareTaskTypes("q", "", "", application="a", schedules=("s",)),
+    ),
+    (
+        K.DECLARE_TASK_TYPES,
+        DeclareTaskTypesRequest(
+            header=HEADER,
+            rates={"r": scheduling_pb2.Rate(count=20, period_ms=1_000)},
+            budgets={"b": scheduling_pb2.Budget(amount=5, hard=True)},
+        ),
+        DeclareTaskTypes(
+            "",
+            "",
+            "",
+            limits=(("b", ("budget", 5, 0, False, "", True)), ("r", ("rate", 20, 1_000, 2))),
+        ),
+    ),
+    (
+        K.SET_LIMIT,
+        scheduling_pb2.SetLimitRequest(
+            header=HEADER, declarer=scheduling_pb2.LimitDeclarer(queue="q", is_restart=True)
+        ),
+        SetLimit("", declarer=LimitDeclarer("q", is_restart=True)),
     ),
 ]

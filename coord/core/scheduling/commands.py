@@ -10,7 +10,7 @@ from dataclasses import field
 from functools import partial
 from typing import Any, Final
 
-from coord.common.records import dataclass
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
     MAX_TOKEN,
@@ -24,6 +24,7 @@ from coord.core.base.context import Context
 from coord.core.base.levels import (
     DECLARATIONS_LEVEL,
     EXACT_RESTORE_LEVEL,
+    FOLLOW_CODE_LEVEL,
     KEYED_LIMITS_LEVEL,
     PLANS_LEVEL,
     VERSIONS_LEVEL,
@@ -38,7 +39,7 @@ from coord.core.scheduling import legacy
 from coord.core.scheduling.declarations import Declaration, Declared, without_declarer
 from coord.core.scheduling.errors import SENTENCES, limit_has_no_keys, limit_not_found
 from coord.core.scheduling.invariants import check
-from coord.core.scheduling.limits import limits, rates
+from coord.core.scheduling.limits import budgets, limits, rates
 from coord.core.scheduling.limits.breakers import Breaker
 from coord.core.scheduling.limits.budgets import LimitBudget
 from coord.core.scheduling.limits.keys import (
@@ -50,6 +51,14 @@ from coord.core.scheduling.limits.keys import (
 )
 from coord.core.scheduling.limits.limits import Limit
 from coord.core.scheduling.limits.months import MAX_OFFSET_HOURS, MAX_OFFSETS, Months
+from coord.core.scheduling.limits.origins import (
+    BUDGET,
+    Origin,
+    Setting,
+    budget_numbers,
+    rate_numbers,
+    setting_in,
+)
 from coord.core.scheduling.limits.rates import Rate
 from coord.core.scheduling.needs import MAX_AMOUNT, MAX_COUNT, check_amounts
 from coord.core.scheduling.overrides import SET_KEY_BUDGET, check_overrides_kept, drop_overrides
@@ -81,6 +90,13 @@ def _limit(state: State, namespace: str, command: LimitCommand) -> Iterable[Span
 _MANAGES_LIMIT: Final = (Need(Verb.MANAGE, Thing.LIMIT, _limit),)
 
 
+class LimitDeclarer(NamedTuple):
+    """See coord.v1.LimitDeclarer."""
+
+    queue: str = ""
+    is_restart: bool = False
+
+
 @dataclass(slots=True)
 class SetLimit:
     """Create a limit, or replace its whole definition. What is in use, was spent or has failed
@@ -105,6 +121,7 @@ class SetLimit:
     time_zone: str = ""
     month_offsets: tuple[int, ...] = field(default=(), hash=False)  # see `Months`
     hard: bool = False
+    declarer: LimitDeclarer | None = field(default=None, hash=False)
 
 
 def _validate_set_limit(command: SetLimit, level: int) -> Rejected | None:
@@ -121,6 +138,8 @@ def _validate_set_limit(command: SetLimit, level: int) -> Rejected | None:
         refused = _validate_budget(command)
     if refused is None and command.has_breaker:
         refused = _validate_breaker(command)
+    if refused is None and command.declarer is not None:
+        refused = validate_name("declarer", command.declarer.queue, empty_allowed=True)
     return (
         refused
         or validate_name("by", command.by, empty_allowed=True)
@@ -157,6 +176,10 @@ def _without_plan(command: SetLimit) -> None:
     command.time_zone, command.month_offsets = "", ()
 
 
+def _without_origin(command: SetLimit) -> None:
+    command.declarer = None
+
+
 def _validate_breaker(command: SetLimit) -> Rejected | None:
     return (
         check_range("failures_permille", command.failures_permille, 1, 1_000)
@@ -168,32 +191,133 @@ def _validate_breaker(command: SetLimit) -> Rejected | None:
 
 def _set_limit(ctx: Context, tables: SchedulingTables, command: SetLimit) -> Rejected | Done:
     name = ctx.name(command.name)
-    if command.version is not None and command.has_rate:
-        rate = Declaration((command.rate, command.period_ms, command.burst))
-        applies = tables.versions.record(ctx, command.version, Declared.RATE, name[1], rate)
-        if isinstance(applies, Rejected):
-            return applies
-        if name in tables.limits:
-            if applies:
-                _apply_rate(tables, ctx, name, rate.row)
-            return Done(ctx.next_revision())
+    setting, applies = _setting_in(command), True
+    if setting is not None and command.version is not None:
+        kind = Declared.RATE if command.has_rate else Declared.BUDGET
+        row = (command.rate, command.period_ms, command.burst) if command.has_rate else (*setting,)
+        recorded = tables.versions.record(ctx, command.version, kind, name[1], Declaration(row))
+        if isinstance(recorded, Rejected):
+            return recorded
+        applies = recorded
+    declarer = command.declarer or LimitDeclarer()
+    if setting is not None and name in tables.limits:
+        _declare(ctx, tables, name, setting if applies else None, declarer)
+        return Done(ctx.next_revision())
     if name not in tables.limits:
         most = ctx.limits.max_limits
         if len(tables.limits) >= most and not ctx.has_reserve("limits"):
             return limit_exceeded("named_limits", most)
         tables.limits.insert(name, Limit(name))
-    return _change_limit(ctx, tables, limit_in(name, command))
+    reply = _change_limit(ctx, tables, limit_in(name, command))
+    if ctx.level >= FOLLOW_CODE_LEVEL and not isinstance(reply, Rejected):
+        limit = tables.limits.edit(name)
+        limit.origin = (
+            _origin_by_hand(limit)
+            if setting is None
+            else Origin((setting,)).with_queue(declarer.queue)
+        )
+    return reply
+
+
+def _setting_in(command: SetLimit) -> Setting | None:
+    """Return the rate or budget that a command declares, or None if an operator has sent it."""
+    is_versioned = command.version is not None
+    if command.has_rate and (is_versioned or command.declarer is not None):
+        numbers = rate_numbers(command.rate, command.period_ms, command.burst)
+        return Setting(numbers, is_versioned=is_versioned)
+    if command.budget is None or command.declarer is None:
+        return None
+    months = (command.monthly, command.time_zone)
+    numbers = budget_numbers(command.budget, command.budget_period_ms, *months, command.hard)
+    return Setting(numbers, command.by, command.month_offsets, is_versioned)
+
+
+def _origin_by_hand(limit: Limit) -> Origin | None:
+    """Return the origin of a limit that an operator has just set. Setting the declared value returns
+    it to the code. So does omitting a rate, which the next declaration then restores."""
+    origin, is_set = limit.origin, limit.rate is not None or limit.budget is not None
+    if origin is None or not origin.settings:
+        return Origin(is_overridden=True) if is_set else None
+    declared = origin.settings[-1]
+    counts = is_set or declared.numbers[0] == BUDGET
+    return origin._replace(is_overridden=counts and not limits.has_setting(limit, declared))
+
+
+def _declare(
+    ctx: Context,
+    tables: SchedulingTables,
+    name: Name,
+    setting: Setting | None,
+    declarer: LimitDeclarer,
+) -> None:
+    """Handle a declaration of an existing limit. `setting` is None unless its version is current."""
+    limit = tables.limits[name]
+    if ctx.level < FOLLOW_CODE_LEVEL:
+        if setting is not None:
+            _apply_setting(ctx, tables, limit, setting)
+        return
+    origin = limit.origin
+    if origin is None:
+        if setting is None:
+            return
+        # Below this level, changed code replaced any rate, but no budget.
+        stays = setting.numbers[0] == BUDGET or limit.budget is not None
+        stays = stays or (declarer.is_restart and limit.rate is not None)
+        origin = Origin(is_overridden=stays and not limits.has_setting(limit, setting))
+    queues_of, is_worker = partial(tables.mentions.queues, name), bool(declarer.queue)
+    if setting is not None and (
+        setting.is_versioned or origin.accepts(setting, queues_of, is_worker=is_worker)
+    ):
+        origin = origin.with_setting(setting)
+    _set_origin(ctx, tables, name, origin.with_queue(declarer.queue))
+
+
+def follow_workers(ctx: Context, tables: SchedulingTables, name: Name) -> None:
+    """Return to an earlier rate or budget if connected workers declare only that."""
+    limit = tables.limits.get(name)
+    if limit is not None and limit.origin is not None:
+        setting = limit.origin.fallback(partial(tables.mentions.queues, name))
+        if setting is not None:
+            _set_origin(ctx, tables, name, limit.origin.with_setting(setting))
+
+
+def _set_origin(ctx: Context, tables: SchedulingTables, name: Name, origin: Origin) -> None:
+    limit = tables.limits.edit(name)
+    limit.origin = origin
+    if origin.settings and not origin.is_overridden:
+        _apply_setting(ctx, tables, limit, origin.settings[-1])
+
+
+def _apply_setting(ctx: Context, tables: SchedulingTables, old: Limit, setting: Setting) -> None:
+    """Apply a declared rate or budget. The other parts of the limit stay as an operator has set
+    them, and so does what was spent."""
+    kind, *numbers = setting.numbers
+    if limits.has_setting(old, setting) or (kind == BUDGET) != (old.budget is not None):
+        return
+    wanted = Limit(old.name, old.slots, breaker=old.breaker, by=old.by)
+    if old.budget is None:
+        wanted.rate = Rate(*numbers)
+    else:
+        amount, period_ms, monthly, time_zone, hard = numbers
+        months = Months(time_zone, setting.month_offsets or (0,)) if monthly else None
+        budget = wanted.budget = LimitBudget(amount, period_ms, months=months, is_hard=hard)
+        budget.carried_into = old.budget.carried_into
+        if not budgets.have_equal_periods(old.budget, budget):
+            budget.carried_into = budgets.period_at(budget, ctx.wall_ms)
+    _change_limit(ctx, tables, wanted)
 
 
 def _apply_rate(tables: SchedulingTables, ctx: Context, name: Name, row: GivenRow) -> None:
-    """Apply a declared rate. The other parts of the limit stay as an operator has set them."""
-    old = tables.limits.get(name)
-    if old is not None and old.budget is None:
-        command = SetLimit(name[1], old.slots, True, row[0], row[1], row[2], by=old.by)
-        wanted = limit_in(name, command)
-        wanted.breaker = old.breaker
-        if not limits.are_alike(old, wanted):
-            _change_limit(ctx, tables, wanted)
+    """Apply the rate of a version that has become current."""
+    if name in tables.limits:
+        setting = Setting(rate_numbers(*row), is_versioned=True)
+        _declare(ctx, tables, name, setting, LimitDeclarer())
+
+
+def _apply_budget(tables: SchedulingTables, ctx: Context, name: Name, row: GivenRow) -> None:
+    """Apply the budget of a version that has become current."""
+    if name in tables.limits:
+        _declare(ctx, tables, name, setting_in(row), LimitDeclarer())
 
 
 def _change_limit(ctx: Context, tables: SchedulingTables, wanted: Limit) -> Rejected | Done:
@@ -257,6 +381,7 @@ SET_LIMIT: Final = CommandSpec(
         Trim(KEYED_LIMITS_LEVEL, legacy.without_label),
         Trim(DECLARATIONS_LEVEL, without_declarer, optional=True),
         Trim(PLANS_LEVEL, _without_plan),
+        Trim(FOLLOW_CODE_LEVEL, _without_origin, optional=True),
     ),
 )
 
@@ -493,6 +618,7 @@ def _rebuild(ctx: Context, tables: SchedulingTables) -> None:
 def _make_tables(bounds: Limits, parts: Mapping[str, Any]) -> SchedulingTables:
     tables = make_tables(bounds, parts)
     tables.versions.declarations.appliers[Declared.RATE] = partial(_apply_rate, tables)
+    tables.versions.declarations.appliers[Declared.BUDGET] = partial(_apply_budget, tables)
     return tables
 
 

@@ -1,4 +1,4 @@
-"""What each version of an application declares: schedules, mailbox agents, rates and workflows.
+"""What each version of an application declares: schedules, mailbox agents, limits and workflows.
 
 All versions share these objects, so only the declarations of the current version are in effect.
 The others are kept for a promotion or a rollback. Each domain encodes its own, and registers a
@@ -27,6 +27,7 @@ class Declared(IntEnum):
     AGENT = 2
     SCHEDULE = 3
     WORKFLOW = 4
+    BUDGET = 5
 
 
 class Declaration(NamedTuple):

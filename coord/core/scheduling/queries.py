@@ -6,6 +6,7 @@ from itertools import islice
 from typing import Any, Final
 
 from coord.common.records import NamedTuple
+from coord.core.base.levels import FOLLOW_CODE_LEVEL
 from coord.core.base.names import DEFAULT_NAMESPACE, Name, end_of
 from coord.core.base.paging import STEP_ROWS, Step
 from coord.core.base.refusal import Rejected, session_not_found
@@ -39,6 +40,7 @@ class LimitInfo(NamedTuple):
     keys_in_use: int = 0
     changing: bool = False
     resets_at_unix_ms: int = 0
+    origin: str = ""
 
 
 class KeyInfo(NamedTuple):
@@ -108,7 +110,14 @@ def limit_info(state: State, limit: Limit, now_ms: int) -> LimitInfo:
         tables.keys_in_use.get(limit.name, 0),
         keys.is_sorting(tables, limit),
         _resets_at_ms(limit, at),
+        _origin_of(limit) if state.level >= FOLLOW_CODE_LEVEL else "",
     )
+
+
+def _origin_of(limit: Limit) -> str:
+    if limit.origin is None:
+        return "unknown"
+    return "operator" if limit.origin.is_overridden else "declaration"
 
 
 def get_key(state: State, name: Name, value: str, now_ms: int = 0) -> KeyInfo | Rejected:

@@ -10,6 +10,7 @@ from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
 from coord.core.scheduling.commands import (
     DeleteLimit,
     DrainWorker,
+    LimitDeclarer,
     PauseLimit,
     SetLimit,
     SetWorker,
@@ -82,7 +83,7 @@ def _op(term: Term) -> Any:
 
 
 def _set_limit(m: pb.SetLimitRequest) -> SetLimit:
-    rate, budget, breaker = m.rate, m.budget, m.breaker
+    rate, budget, breaker, by = m.rate, m.budget, m.breaker, m.declarer
     return SetLimit(
         m.name,
         slots=m.slots if m.HasField("slots") else None,
@@ -103,6 +104,7 @@ def _set_limit(m: pb.SetLimitRequest) -> SetLimit:
         time_zone=budget.time_zone,
         month_offsets=tuple(m.month_offsets[: MAX_OFFSETS + 1]),  # enough to be refused
         hard=budget.hard,
+        declarer=LimitDeclarer(by.queue, by.is_restart) if m.HasField("declarer") else None,
     )
 
 

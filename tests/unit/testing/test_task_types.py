@@ -175,6 +175,7 @@ async def test_a_deploy_changes_a_rate_but_a_restart_or_a_canary_does_not(cluste
     await cluster.client.deployments.set("1")
     await deploy(cluster, 1, "2", rate=Rate(4))
     assert (await limits.get("q/job")).rate.count == 3
+    await limits.set("q/job", rate=Rate(20))
     for version, count in ("2", 4), ("1", 20):
         await cluster.client.deployments.set(version)
         assert (await limits.get("q/job")).rate.count == count

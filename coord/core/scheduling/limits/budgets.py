@@ -18,7 +18,8 @@ _MOST: Final = 1 << 62  # rows hold 64 bits
 class LimitBudget:
     """`amount` for each period of wall time: `period_ms`, or one of the `months`. With neither, it
     never resets. `period`: the number of the present one; wall time may go back, the period does
-    not. See `coord.core.tasks.attempts.hard_budgets` for `is_hard`."""
+    not. See `coord.core.tasks.attempts.hard_budgets` for `is_hard`.
+    `carried_into`: the period in which a declaration changed the length of the periods."""
 
     amount: int
     period_ms: int
@@ -27,13 +28,15 @@ class LimitBudget:
     published_at: int | None = None  # the `amount` that an event has reported as exhausted
     months: Months | None = None
     is_hard: bool = False
+    carried_into: int | None = None
 
 
 def budget_row(budget: LimitBudget) -> Row:
     """The budget as a part of a row."""
     row = (budget.amount, budget.period_ms, budget.period, budget.spent)
-    if budget.months is not None or budget.is_hard:
-        return (*row, budget.published_at, budget.months and tuple(budget.months), budget.is_hard)
+    if budget.months is not None or budget.is_hard or budget.carried_into is not None:
+        more = (budget.published_at, budget.months and tuple(budget.months), budget.is_hard)
+        return (*row, *more) if budget.carried_into is None else (*row, *more, budget.carried_into)
     return row if budget.published_at is None else (*row, budget.published_at)
 
 
@@ -47,11 +50,19 @@ def budget_in(row: GivenRow) -> LimitBudget:
 
 def adopted(old: LimitBudget | None, wanted: LimitBudget) -> LimitBudget:
     """Return a budget with the wanted settings. It keeps the old one's spending if their periods
-    are of the same length, which months are in every time zone."""
+    are of the same length, which months are in every time zone, or if a declaration changes it."""
     new = LimitBudget(wanted.amount, wanted.period_ms, months=wanted.months, is_hard=wanted.is_hard)
-    if old is not None and (old.period_ms, not old.months) == (new.period_ms, not new.months):
+    new.carried_into = wanted.carried_into
+    if old is not None and have_equal_periods(old, new):
         new.period, new.spent, new.published_at = old.period, old.spent, old.published_at
+    elif old is not None and new.carried_into is not None:
+        new.period, new.spent = new.carried_into, old.spent
     return new
+
+
+def have_equal_periods(one: LimitBudget, other: LimitBudget) -> bool:
+    """Return whether the periods of two budgets are of the same length."""
+    return (one.period_ms, not one.months) == (other.period_ms, not other.months)
 
 
 def period_at(budget: LimitBudget, wall_ms: int) -> int:

@@ -16,6 +16,14 @@ from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.limits import breakers, budgets, rates
 from coord.core.scheduling.limits.breakers import Breaker, Result, numbers_of
 from coord.core.scheduling.limits.budgets import LimitBudget
+from coord.core.scheduling.limits.origins import (
+    Origin,
+    Setting,
+    budget_numbers,
+    origin_in,
+    origin_row,
+    rate_numbers,
+)
 from coord.core.scheduling.limits.rates import Rate
 from coord.core.scheduling.needs import UNBOUNDED
 
@@ -40,6 +48,7 @@ class Limit:
     paused_until_ms: int = 0
     by: str = ""
     version: int = 0  # of a limit with keys: the revision at which it was last changed
+    origin: Origin | None = None  # None if its rate or budget was last set below level 15
 
 
 class Obstacle(NamedTuple):
@@ -54,6 +63,8 @@ class Obstacle(NamedTuple):
 def encode_limit(_: Name, limit: Limit) -> Row:
     """The row of a limit. Other builds know no keys."""
     row = (name_row(limit.name), *parts_row(limit))
+    if limit.origin is not None:
+        return (*row, limit.by, limit.version if limit.by else 0, origin_row(limit.origin))
     return (*row, limit.by, limit.version) if limit.by else row
 
 
@@ -62,6 +73,8 @@ def decode_limit(row: GivenRow) -> tuple[Name, Limit]:
     limit = limit_with(name_in_row(row[0]), row[1:6])
     if len(row) > 6:
         limit.by, limit.version = row[6:8]
+    if len(row) > 8:
+        limit.origin = origin_in(row[8])
     return limit.name, limit
 
 
@@ -92,6 +105,17 @@ def limit_with(name: Name, parts: GivenRow) -> Limit:
 def are_alike(one: Limit, other: Limit) -> bool:
     """Return whether two limits have the same numbers, whatever was used of them."""
     return _numbers(one) == _numbers(other)
+
+
+def has_setting(limit: Limit, setting: Setting) -> bool:
+    """Return whether a limit has a declared rate or budget."""
+    rate, budget = limit.rate, limit.budget
+    if budget is None:
+        numbers = rate and rate_numbers(rate.count, rate.period_ms, rate.burst)
+        return numbers == setting.numbers
+    months = (budget.months is not None, "" if budget.months is None else budget.months.time_zone)
+    numbers = budget_numbers(budget.amount, budget.period_ms, *months, budget.is_hard)
+    return (numbers, limit.by) == (setting.numbers, setting.by)
 
 
 def _numbers(limit: Limit) -> Row:

@@ -27,6 +27,7 @@ from coord.core.base.refusal import Rejected, limit_exceeded, session_required
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
 from coord.core.domain import Chore, CommandSpec, Domain, Holding, Trim, under_way
+from coord.core.scheduling.commands import follow_workers
 from coord.core.scheduling.declarations import MAX_DECLARATIONS
 from coord.core.scheduling.mentions import Mention, Mentions
 from coord.core.sessions.state import SessionEnd, known_session
@@ -71,11 +72,12 @@ class DeclareTaskTypes:
     code: str = ""
     application: str = field(default="", hash=False)
     schedules: tuple[str, ...] = field(default=(), hash=False)
+    limits: tuple[Mention, ...] = field(default=(), hash=False)
 
     @property
     def mentions(self) -> list[Mention]:
         """As in its `Catalog`."""
-        return [(name, ()) for name in sorted(set(self.schedules))]
+        return [*[(name, ()) for name in sorted(set(self.schedules))], *self.limits]
 
     @property
     def size(self) -> int:
@@ -106,6 +108,7 @@ def _validate(command: DeclareTaskTypes, level: int) -> Rejected | None:
         or validate_name("code", command.code, empty_allowed=True)
         or validate_name("application", command.application, empty_allowed=True)
         or _check_count("schedules", len(command.schedules))
+        or _check_count("rates", len(command.limits))
         or (check_items("types", command.types, check_type) if command.types else None)
     )
     if refused is not None:
@@ -142,7 +145,7 @@ def _declare(
         if new and ctx.level >= EARLY_TASKS_LEVEL and _has_waiting_tasks(tables, queue):
             declared.catch_up(queue, 0)
         created = Catalog(key, command.version, command.types, application=command.application)
-        created.schedules = frozenset(command.schedules)
+        created.schedules, created.limits = frozenset(command.schedules), command.limits
         declared.catalogs.insert(key, created)
         declared.index(declared.catalogs[key])
     catalog = declared.catalogs.edit(key)
@@ -181,6 +184,8 @@ def _withdraw(ctx: Context, tables: TypeTables, declarer: DeclarerKey, why: Sess
 def _follow(ctx: Context, tables: TypeTables, catalog: Catalog) -> None:
     """Apply what the workers declare, after a catalog has got its first one or lost its last."""
     tables.declared.on_change(ctx, catalog)
+    for name, _ in catalog.limits:
+        follow_workers(ctx, tables.tasks.scheduling, (catalog.key[0], name))
 
 
 def _touch(ctx: Context, tables: TypeTables, catalog: Catalog) -> None:
@@ -290,7 +295,7 @@ def _refuse_task_token(
 
 def _cost(state: State, namespace: str, command: DeclareTaskTypes) -> int:
     adopted = state.parts["schedules"].adopted.get((namespace, command.application), ())
-    following = (len(command.schedules) + len(adopted)) * _MENTION_US
+    following = (len(command.schedules) + len(command.limits) + len(adopted)) * _MENTION_US
     return following + (_SEARCH_US + len(command.types) * _TYPE_US if command.types else 0)
 
 
@@ -311,7 +316,7 @@ def _without_cleanup_delay(command: DeclareTaskTypes) -> None:
 
 
 def _without_mentions(command: DeclareTaskTypes) -> None:
-    command.application, command.schedules = "", ()
+    command.application, command.schedules, command.limits = "", (), ()
 
 
 DECLARE: Final = CommandSpec(

@@ -103,6 +103,7 @@ class Catalog:
     seen_ms: int = 0
     application: str = ""
     schedules: frozenset[str] = frozenset()
+    limits: tuple[Mention, ...] = ()
     # ---- derived
     workers: int = 0
     size: int = 0
@@ -111,7 +112,7 @@ class Catalog:
     @property
     def mentions(self) -> list[Mention]:
         """What its code declares besides the types."""
-        return [(name, ()) for name in sorted(self.schedules)]
+        return [*[(name, ()) for name in sorted(self.schedules)], *self.limits]
 
 
 def scalars_of(spec: TaskSpec) -> list[tuple[str, Any]]:
@@ -137,7 +138,7 @@ def _size(value: Any) -> int:
 
 def encode_catalog(key: CatalogKey, one: Catalog) -> Row:
     row = (*key, one.version, tuple(map(_type_row, one.types)), one.revision, one.seen_ms)
-    code = (one.application, tuple(sorted(one.schedules)))
+    code = (one.application, tuple(sorted(one.schedules)), one.limits)
     return (*row, *code) if any(code) else row
 
 
@@ -145,7 +146,7 @@ def decode_catalog(row: GivenRow) -> tuple[CatalogKey, Catalog]:
     key = (row[0], row[1], row[2])
     one = Catalog(key, row[3], tuple(map(_type_in, row[4])), row[5], row[6])
     if len(row) > 7:
-        one.application, one.schedules = row[7], frozenset(row[8])
+        one.application, one.schedules, one.limits = row[7], frozenset(row[8]), _tuples(row[9])
     return key, one
 
 

@@ -6,6 +6,7 @@ from typing import Final
 
 from coord.core.base.levels import TYPES_LEVEL
 from coord.core.base.limits import LIMITS
+from coord.core.scheduling.limits.origins import budget_numbers, rate_numbers
 from coord.core.tasks.computed import CONCURRENCY
 from coord.core.tasks.declared.commands import DeclareTaskTypes, TypesDeclared
 from coord.core.tasks.declared.conflicts import conflicts_in
@@ -34,9 +35,11 @@ class TaskTypeKind(Kind):
 
 def _declare(m: pb.DeclareTaskTypesRequest) -> DeclareTaskTypes:
     types = tuple(map(_type_in, m.types))
-    return DeclareTaskTypes(
-        m.queue, m.version, m.fingerprint, types, m.code, m.application, tuple(m.schedules)
-    )
+    limits = [(name, rate_numbers(r.count, r.period_ms, r.burst)) for name, r in m.rates.items()]
+    for name, b in m.budgets.items():
+        limits.append((name, budget_numbers(b.amount, b.period_ms, b.monthly, b.time_zone, b.hard)))
+    listed = m.application, tuple(m.schedules), tuple(sorted(limits))
+    return DeclareTaskTypes(m.queue, m.version, m.fingerprint, types, m.code, *listed)
 
 
 def _declared(

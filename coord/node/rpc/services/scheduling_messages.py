@@ -30,6 +30,7 @@ def limit_info(info: LimitInfo) -> pb.LimitInfo:
         keys_in_use=info.keys_in_use,
         changing=info.changing,
         resets_at_unix_ms=info.resets_at_unix_ms,
+        origin=info.origin,
     )
 
 
