@@ -56,9 +56,10 @@ async def define_limit(
         except PermissionDeniedError:
             if not (is_same or isinstance(value, LimitBudget) or found.origin == "operator"):
                 raise
-    if not is_same and not _has(found := await client.limits.get(name), value):
-        if version is None or found.origin != "declaration":  # otherwise it waits to be current
-            _warn(found, value, is_worker=bool(queue))
+    found = found if is_same else await client.limits.get(name)
+    is_on_standby = version is not None and found.origin == "declaration"
+    if not (_has(found, value) or is_on_standby):
+        _warn(found, value, is_worker=bool(queue))
 
 
 async def _set(client: Client, name: str, value: Rate | LimitBudget) -> None:

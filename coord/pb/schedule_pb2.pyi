@@ -102,20 +102,22 @@ class ScheduleInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., state: _Optional[str] = ..., explanation: _Optional[str] = ..., paused: _Optional[bool] = ..., author: _Optional[str] = ..., next_unix_ms: _Optional[_Iterable[int]] = ..., last_run_id: _Optional[str] = ..., last_due_unix_ms: _Optional[int] = ..., last_run_is_workflow: _Optional[bool] = ..., started: _Optional[int] = ..., skipped: _Optional[int] = ..., missed: _Optional[int] = ..., last_error: _Optional[str] = ..., backfill_start_unix_ms: _Optional[int] = ..., backfill_end_unix_ms: _Optional[int] = ..., workflow_name: _Optional[str] = ..., retired_by: _Optional[str] = ...) -> None: ...
 
 class PutScheduleRequest(_message.Message):
-    __slots__ = ("header", "name", "spec", "paused", "version", "same_as")
+    __slots__ = ("header", "name", "spec", "paused", "version", "same_as", "declared_in")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     SAME_AS_FIELD_NUMBER: _ClassVar[int]
+    DECLARED_IN_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
     spec: ScheduleSpec
     paused: bool
     version: _deployment_pb2.AppVersion
     same_as: ScheduleSpec
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., paused: _Optional[bool] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., same_as: _Optional[_Union[ScheduleSpec, _Mapping]] = ...) -> None: ...
+    declared_in: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., paused: _Optional[bool] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., same_as: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., declared_in: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PutScheduleResponse(_message.Message):
     __slots__ = ("header", "outcome")

@@ -132,7 +132,7 @@ class Needs(_message.Message):
     def __init__(self, requirements: _Optional[_Iterable[_Union[Requirement, _Mapping]]] = ..., resources: _Optional[_Mapping[str, int]] = ..., limits: _Optional[_Mapping[str, int]] = ..., concurrency_key: _Optional[str] = ..., concurrency_limit: _Optional[int] = ..., fairness_key: _Optional[str] = ..., concurrency_strategy: _Optional[_Union[ConcurrencyStrategy, str]] = ..., affinity_key: _Optional[str] = ..., affinity_wait_ms: _Optional[int] = ...) -> None: ...
 
 class SetLimitRequest(_message.Message):
-    __slots__ = ("header", "name", "slots", "rate", "budget", "breaker", "by", "month_offsets", "version")
+    __slots__ = ("header", "name", "slots", "rate", "budget", "breaker", "by", "month_offsets", "version", "declarer")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
@@ -142,6 +142,7 @@ class SetLimitRequest(_message.Message):
     BY_FIELD_NUMBER: _ClassVar[int]
     MONTH_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    DECLARER_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
     slots: int
@@ -151,7 +152,16 @@ class SetLimitRequest(_message.Message):
     by: str
     month_offsets: _containers.RepeatedScalarFieldContainer[int]
     version: _deployment_pb2.AppVersion
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., slots: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., by: _Optional[str] = ..., month_offsets: _Optional[_Iterable[int]] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ...) -> None: ...
+    declarer: LimitDeclarer
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., slots: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., by: _Optional[str] = ..., month_offsets: _Optional[_Iterable[int]] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., declarer: _Optional[_Union[LimitDeclarer, _Mapping]] = ...) -> None: ...
+
+class LimitDeclarer(_message.Message):
+    __slots__ = ("queue", "is_restart")
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    IS_RESTART_FIELD_NUMBER: _ClassVar[int]
+    queue: str
+    is_restart: bool
+    def __init__(self, queue: _Optional[str] = ..., is_restart: _Optional[bool] = ...) -> None: ...
 
 class SetLimitResponse(_message.Message):
     __slots__ = ("header",)
@@ -371,7 +381,7 @@ class ChargeResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., uncounted: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LimitInfo(_message.Message):
-    __slots__ = ("name", "slots", "in_use", "rate", "budget", "spent", "breaker", "breaker_state", "paused_ms", "opens_in_ms", "by", "keys_in_use", "changing", "resets_at_unix_ms")
+    __slots__ = ("name", "slots", "in_use", "rate", "budget", "spent", "breaker", "breaker_state", "paused_ms", "opens_in_ms", "by", "keys_in_use", "changing", "resets_at_unix_ms", "origin")
     NAME_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
     IN_USE_FIELD_NUMBER: _ClassVar[int]
@@ -386,6 +396,7 @@ class LimitInfo(_message.Message):
     KEYS_IN_USE_FIELD_NUMBER: _ClassVar[int]
     CHANGING_FIELD_NUMBER: _ClassVar[int]
     RESETS_AT_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    ORIGIN_FIELD_NUMBER: _ClassVar[int]
     name: str
     slots: int
     in_use: int
@@ -400,7 +411,8 @@ class LimitInfo(_message.Message):
     keys_in_use: int
     changing: bool
     resets_at_unix_ms: int
-    def __init__(self, name: _Optional[str] = ..., slots: _Optional[int] = ..., in_use: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., spent: _Optional[int] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., by: _Optional[str] = ..., keys_in_use: _Optional[int] = ..., changing: _Optional[bool] = ..., resets_at_unix_ms: _Optional[int] = ...) -> None: ...
+    origin: str
+    def __init__(self, name: _Optional[str] = ..., slots: _Optional[int] = ..., in_use: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., spent: _Optional[int] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., by: _Optional[str] = ..., keys_in_use: _Optional[int] = ..., changing: _Optional[bool] = ..., resets_at_unix_ms: _Optional[int] = ..., origin: _Optional[str] = ...) -> None: ...
 
 class LimitKeyInfo(_message.Message):
     __slots__ = ("key", "in_use", "spent", "breaker_state", "paused_ms", "opens_in_ms", "budget", "overridden", "blocked", "resets_at_unix_ms")

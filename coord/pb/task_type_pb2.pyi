@@ -1,4 +1,5 @@
 from coord.pb import common_pb2 as _common_pb2
+from coord.pb import scheduling_pb2 as _scheduling_pb2
 from coord.pb import task_spec_pb2 as _task_spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -74,20 +75,42 @@ class TaskType(_message.Message):
     def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: _Optional[bool] = ..., definition: _Optional[str] = ...) -> None: ...
 
 class DeclareTaskTypesRequest(_message.Message):
-    __slots__ = ("header", "queue", "version", "fingerprint", "types", "code")
+    __slots__ = ("header", "queue", "version", "fingerprint", "types", "code", "application", "schedules", "rates", "budgets")
+    class RatesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: _scheduling_pb2.Rate
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[_scheduling_pb2.Rate, _Mapping]] = ...) -> None: ...
+    class BudgetsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: _scheduling_pb2.Budget
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[_scheduling_pb2.Budget, _Mapping]] = ...) -> None: ...
     HEADER_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     TYPES_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
+    APPLICATION_FIELD_NUMBER: _ClassVar[int]
+    SCHEDULES_FIELD_NUMBER: _ClassVar[int]
+    RATES_FIELD_NUMBER: _ClassVar[int]
+    BUDGETS_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     queue: str
     version: str
     fingerprint: str
     types: _containers.RepeatedCompositeFieldContainer[TaskType]
     code: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., version: _Optional[str] = ..., fingerprint: _Optional[str] = ..., types: _Optional[_Iterable[_Union[TaskType, _Mapping]]] = ..., code: _Optional[str] = ...) -> None: ...
+    application: str
+    schedules: _containers.RepeatedScalarFieldContainer[str]
+    rates: _containers.MessageMap[str, _scheduling_pb2.Rate]
+    budgets: _containers.MessageMap[str, _scheduling_pb2.Budget]
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., version: _Optional[str] = ..., fingerprint: _Optional[str] = ..., types: _Optional[_Iterable[_Union[TaskType, _Mapping]]] = ..., code: _Optional[str] = ..., application: _Optional[str] = ..., schedules: _Optional[_Iterable[str]] = ..., rates: _Optional[_Mapping[str, _scheduling_pb2.Rate]] = ..., budgets: _Optional[_Mapping[str, _scheduling_pb2.Budget]] = ...) -> None: ...
 
 class TaskTypeConflict(_message.Message):
     __slots__ = ("name", "definitions")

@@ -145,5 +145,5 @@ class Limits:
 
 LIMITS = Limits()
 
-MAX_DECLARER_QUEUES: Final = 16
+MAX_DECLARER_QUEUES = 16
 """The number of queues whose workers count as declaring one schedule or limit."""

@@ -233,8 +233,8 @@ def _setting_in(command: SetLimit) -> Setting | None:
 
 
 def _origin_by_hand(limit: Limit) -> Origin | None:
-    """Return the origin of a limit that an operator has just set. Setting the declared value returns
-    it to the code. So does omitting a rate, which the next declaration then restores."""
+    """Return the origin of a limit that an operator has just set. Setting the declared value
+    returns it to the code. So does omitting a rate, which the next declaration restores."""
     origin, is_set = limit.origin, limit.rate is not None or limit.budget is not None
     if origin is None or not origin.settings:
         return Origin(is_overridden=True) if is_set else None
@@ -250,7 +250,7 @@ def _declare(
     setting: Setting | None,
     declarer: LimitDeclarer,
 ) -> None:
-    """Handle a declaration of an existing limit. `setting` is None unless its version is current."""
+    """Handle a declaration of an existing limit. `setting` is None if its version is on standby."""
     limit = tables.limits[name]
     if ctx.level < FOLLOW_CODE_LEVEL:
         if setting is not None:

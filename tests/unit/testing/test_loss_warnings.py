@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from agentnode import Agent, Budget, Context, Rate, Result, Results, TaskFailedError, wait_for
 from agentnode.base.task_warnings import warn_once_per_process
-from coord.client import WorkflowFailedError
+from coord.client import LimitBudget, WorkflowFailedError
 from coord.client.serializer import doubts
 from coord.workflow.problems import DefinitionWarning
 
@@ -69,7 +69,9 @@ async def test_a_submit_that_a_restart_repeats(cluster, is_wrong):
 
 @both_ways
 async def test_an_edited_workflow_budget(cluster, caplog, is_wrong):
-    for amount in 100, 10 if is_wrong else 100:
+    if is_wrong:
+        await cluster.client.limits.set("plan/budget", budget=LimitBudget(100), by="workflow:plan")
+    for amount in 100, 10:
         agent = Agent()
 
         @agent.workflow(budget=Budget(amount))
@@ -78,7 +80,7 @@ async def test_an_edited_workflow_budget(cluster, caplog, is_wrong):
 
         async with agent.connect():
             await plan.start()
-    assert ("but its runs get 100" in caplog.text) == is_wrong
+    assert ("keeps --budget 100 instead of the declared --budget 10." in caplog.text) == is_wrong
 
 
 @pytest.mark.slow
