@@ -9,7 +9,8 @@ from coord.core.mailboxes.settings import SetAgent
 from coord.core.schedules import commands
 from coord.core.schedules.firing import FireSchedule
 from coord.core.schedules.records import Timing
-from coord.core.scheduling.commands import LimitDeclarer, SetLimit
+from coord.core.scheduling.commands import SetLimit
+from coord.core.scheduling.limits.origins import LimitDeclarer
 from coord.core.scheduling.versions import AppVersion
 from coord.core.tasks.declared.commands import DeclareTaskTypes
 from coord.core.tasks.spec import TaskSpec
@@ -125,8 +126,8 @@ DECLARER_FIELDS: list[tuple[K, Message, Command]] = [
     ),
     (
         K.PUT_SCHEDULE,
-        pb.PutScheduleRequest(header=HEADER, name="s", declared_in=["q"]),
-        commands.PutSchedule("s", Timing(), declared_in=("q",)),
+        pb.PutScheduleRequest(header=HEADER, name="d", declared_in=["q"]),
+        commands.PutSchedule("d", Timing(), declared_in=("q",)),
     ),
     (
         K.DECLARE_TASK_TYPES,

@@ -498,6 +498,7 @@ def limit_json(limit: LimitInfo) -> dict[str, Any]:
         "by": limit.by or None,
         "keys_in_use": limit.keys_in_use,
         "changing": limit.changing,
+        "origin": limit.origin or None,
     }
 
 

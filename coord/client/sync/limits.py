@@ -38,7 +38,8 @@ class Limits:
     ) -> None:
         """Create or replace a limit. Parts that you omit are removed, but current usage and
         spending stay counted. `slots` caps concurrent use. A budget cannot be combined with slots
-        or a rate.
+        or a rate. A rate or budget that differs from the one in the code overrides it, until you
+        set that one again.
 
         `by` names a task label. The limit then applies separately to each value of that label,
         called a key: `slots=1, by="user"` runs one task per user at a time. Tasks without the label

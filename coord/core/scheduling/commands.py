@@ -10,7 +10,7 @@ from dataclasses import field
 from functools import partial
 from typing import Any, Final
 
-from coord.common.records import NamedTuple, dataclass
+from coord.common.records import dataclass
 from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
     MAX_TOKEN,
@@ -53,6 +53,7 @@ from coord.core.scheduling.limits.limits import Limit
 from coord.core.scheduling.limits.months import MAX_OFFSET_HOURS, MAX_OFFSETS, Months
 from coord.core.scheduling.limits.origins import (
     BUDGET,
+    LimitDeclarer,
     Origin,
     Setting,
     budget_numbers,
@@ -88,13 +89,6 @@ def _limit(state: State, namespace: str, command: LimitCommand) -> Iterable[Span
 
 
 _MANAGES_LIMIT: Final = (Need(Verb.MANAGE, Thing.LIMIT, _limit),)
-
-
-class LimitDeclarer(NamedTuple):
-    """See coord.v1.LimitDeclarer."""
-
-    queue: str = ""
-    is_restart: bool = False
 
 
 @dataclass(slots=True)

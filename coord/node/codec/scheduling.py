@@ -10,12 +10,12 @@ from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
 from coord.core.scheduling.commands import (
     DeleteLimit,
     DrainWorker,
-    LimitDeclarer,
     PauseLimit,
     SetLimit,
     SetWorker,
 )
 from coord.core.scheduling.limits.months import MAX_OFFSETS
+from coord.core.scheduling.limits.origins import LimitDeclarer
 from coord.core.scheduling.needs import Demands, Needs, Term
 from coord.core.scheduling.overrides import SetKeyBudget
 from coord.core.tasks.attempts.model_calls import MAX_CALLS, ReportedCall

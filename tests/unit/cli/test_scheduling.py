@@ -131,6 +131,7 @@ def test_limits_are_shown(cli: Cli) -> None:
         "by": None,
         "keys_in_use": 0,
         "changing": False,
+        "origin": None,
     }
     assert found[1]["breaker"]["state"] == "half_open"
     assert found[1]["rate"] == {"count": 10, "period_ms": 1_000, "burst": 1}

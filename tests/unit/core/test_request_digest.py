@@ -31,6 +31,7 @@ from coord.core.run_locks.commands import EnterLock
 from coord.core.schedules.commands import PutSchedule, ScheduledWorkflow
 from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import SetLimit
+from coord.core.scheduling.limits.origins import LimitDeclarer
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import OpenSession, SessionOpened
@@ -39,6 +40,7 @@ from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.match import MatchTasks
 from coord.core.tasks.commands.reports import ReleaseItem
 from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
+from coord.core.tasks.declared.commands import DeclareTaskTypes
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.legacy import spec_digest
@@ -55,6 +57,7 @@ from tests.support.codec_samples import all_samples, bytes_of
 
 # Fields that may be left out, and something of their type.
 GIVEN: dict[str, Any] = {
+    "declarer": LimitDeclarer("q"),
     "same_as": Timing(every_ms=1_000),
     "task": TaskSpec("q", b""),
     "workflow": ScheduledWorkflow("d"),
@@ -108,6 +111,10 @@ MAY_CHANGE = {
     # It is dropped below level 10, and a repetition may arrive after the level was raised.
     *((command, "follow_replaced") for command in (CancelTask, SignalTask)),
     (EnterLock, "survives_restore"),  # likewise, below level 12
+    # Likewise, below level 15.
+    *((DeclareTaskTypes, name) for name in ("application", "schedules", "limits")),
+    (PutSchedule, "declared_in"),
+    (SetLimit, "declarer"),
     # The leader adds these.
     (SubmitTasks, "readings"),
     (PutSchedule, "same_as"),

@@ -109,12 +109,12 @@ async def test_an_operator_decides_until_they_set_the_declared_value(cluster):
         await submit(cluster, amount)
         assert await amounts(cluster) == (10, 10)
     assert (await cluster.client.limits.get(BUDGET)).origin == "operator"
-    await set_by_hand(cluster, 30, breaker=Breaker(500))
+    await set_by_hand(cluster, 30, breaker=Breaker(500, 10, 1_000))
     await start(cluster, 40)
     assert await amounts(cluster) == (40, 40)
     for name in RATE, BUDGET:
         limit = await cluster.client.limits.get(name)
-        assert (limit.origin, limit.breaker) == ("declaration", Breaker(500))
+        assert (limit.origin, limit.breaker) == ("declaration", Breaker(500, 10, 1_000))
 
 
 async def test_what_an_operator_has_created_stays(cluster):

@@ -153,6 +153,8 @@ async def test_a_schedule_that_was_removed_from_the_code(cluster, warned, is_wor
             target = nightly if is_workflow else sweep
             agent.schedule(every_ms=2_000, name=target.name)(target)
         workers = cluster.work(agent)
+        await cluster.advance(1)
+        await cluster.client.schedules.resume(target.name)  # the deploy has paused it
         await cluster.advance(5)
         await workers.stop()
     assert warned("coord schedule delete") == is_wrong

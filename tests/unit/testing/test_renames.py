@@ -265,6 +265,9 @@ async def test_check_and_doctor_list_the_data_of_a_removed_declaration(app):
     assert report.is_safe
     assert [one for one in report.warnings if repr(app.stored) in one]
     await app.start(rest)
+    if isinstance(app, Schedule):  # doctor has another finding for it while it is paused
+        assert await unowned_data(app.client) == []
+        await app.client.schedules.resume(app.stored)
     for _ in "recorded", "inferred":
         (found,) = await unowned_data(app.client)
         assert repr(app.stored) in found.message

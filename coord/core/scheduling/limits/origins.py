@@ -23,6 +23,13 @@ QueuesOf = Callable[[Row], Collection[str]]
 """A function that returns the queues whose workers declare the limit with these numbers."""
 
 
+class LimitDeclarer(NamedTuple):
+    """See coord.v1.LimitDeclarer."""
+
+    queue: str = ""
+    is_restart: bool = False
+
+
 class Setting(NamedTuple):
     """A declared rate or budget. Its `numbers` identify it."""
 

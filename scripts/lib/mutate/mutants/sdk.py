@@ -33,9 +33,9 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "rate-replaces-the-slots-of-a-limit",
-        "agentnode/base/prerequisites.py",
-        "slots=found.slots",
-        "slots=None",
+        "coord/core/scheduling/commands.py",
+        "Limit(old.name, old.slots,",
+        "Limit(old.name, None,",
         f"{_NODE}::test_a_rate_is_a_limit_that_the_first_task_sets",
     ),
     mutant(

@@ -75,7 +75,7 @@ async def test_only_connected_workers_cause_a_pause_and_doctor_reports_it(cluste
     await (await start(cluster, application(tasks=("mail", "other")))).stop()
     assert await active(cluster) == []
     client = cluster.client
-    evidence = Evidence(await client.status(), 0, schedules=await client.schedules.list())
+    evidence = Evidence(await client.cluster.status(), 0, schedules=await client.schedules.list())
     finding = next(iter(CHECKS["undeclared"](evidence)))
     assert finding.message == "schedule 'billing' is paused, because it is no longer declared"
     assert await unowned_data(cluster.client) == []
@@ -142,8 +142,9 @@ async def test_a_program_with_a_part_of_the_application_pauses_nothing(cluster, 
 
 
 @pytest.mark.parametrize(("every", "running"), [(10, "billing"), (5, "invoices")])
-async def test_after_a_rename_exactly_one_schedule_runs(cluster, every, running):
+async def test_after_a_rename_exactly_one_schedule_runs(cluster, monkeypatch, every, running):
     old = await start(cluster, application("billing"))
+    monkeypatch.setattr("agentnode.ownership.owners._in_process", set())  # as in a new process
     await deploy(cluster, old, application("invoices", every=every))
     assert await active(cluster) == [running]
 

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file coord/v1/scheduling.proto.
  */
 export const file_coord_v1_scheduling: GenFile = /*@__PURE__*/
-  fileDesc("Chljb29yZC92MS9zY2hlZHVsaW5nLnByb3RvEghjb29yZC52MSJLCgtSZXF1aXJlbWVudBINCgVsYWJlbBgBIAEoCRIdCgJvcBgCIAEoDjIRLmNvb3JkLnYxLkxhYmVsT3ASDgoGdmFsdWVzGAMgAygJIqwDCgVOZWVkcxIrCgxyZXF1aXJlbWVudHMYASADKAsyFS5jb29yZC52MS5SZXF1aXJlbWVudBIxCglyZXNvdXJjZXMYAiADKAsyHi5jb29yZC52MS5OZWVkcy5SZXNvdXJjZXNFbnRyeRIrCgZsaW1pdHMYAyADKAsyGy5jb29yZC52MS5OZWVkcy5MaW1pdHNFbnRyeRIXCg9jb25jdXJyZW5jeV9rZXkYBCABKAkSGQoRY29uY3VycmVuY3lfbGltaXQYBSABKAQSFAoMZmFpcm5lc3Nfa2V5GAYgASgJEjsKFGNvbmN1cnJlbmN5X3N0cmF0ZWd5GAcgASgOMh0uY29vcmQudjEuQ29uY3VycmVuY3lTdHJhdGVneRIUCgxhZmZpbml0eV9rZXkYCCABKAkSGAoQYWZmaW5pdHlfd2FpdF9tcxgJIAEoBBowCg5SZXNvdXJjZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBGi0KC0xpbWl0c0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAEilAIKB0NoYXJnZXMSJwoDbmV3GAEgAygLMhouY29vcmQudjEuQ2hhcmdlcy5OZXdFbnRyeRIxCghyZXBsYXllZBgCIAMoCzIfLmNvb3JkLnYxLkNoYXJnZXMuUmVwbGF5ZWRFbnRyeRIiCgVjYWxscxgDIAMoCzITLmNvb3JkLnYxLk1vZGVsQ2FsbBIRCglwYWlkX3VzZXMYBCADKAQSGQoRcGFpZF91c2VzX3ZlcnNpb24YBSABKAQaKgoITmV3RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ARovCg1SZXBsYXllZEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAEi0QQKCU1vZGVsQ2FsbBIOCgZudW1iZXIYASABKAQSEAoIcmVwbGF5ZWQYAiABKAgSDAoEc3RlcBgDIAEoCRINCgVtb2RlbBgEIAEoCRIQCghwcm92aWRlchgFIAEoCRIUCgxpbnB1dF90b2tlbnMYBiABKAQSFQoNb3V0cHV0X3Rva2VucxgHIAEoBBIZChFjYWNoZV9yZWFkX3Rva2VucxgIIAEoBBIaChJjYWNoZV93cml0ZV90b2tlbnMYCSABKAQSGAoQcmVhc29uaW5nX3Rva2VucxgKIAEoBBISCgpsYXRlbmN5X21zGAsgASgEEhUKCG5hbm9fdXNkGAwgASgESACIAQESJgoEa2luZBgNIAEoDjIYLmNvb3JkLnYxLk1vZGVsQ2FsbC5LaW5kEg8KB3JlcXVlc3QYDiABKAQSMQoHY2hhcmdlcxgPIAMoCzIgLmNvb3JkLnYxLk1vZGVsQ2FsbC5DaGFyZ2VzRW50cnkSGAoQZXN0aW1hdGVkX3Rva2VucxgQIAEoBBouCgxDaGFyZ2VzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ASKGAQoES2luZBIPCgtLSU5EX0JJTExFRBAAEhEKDUtJTkRfUkVKRUNURUQQARIQCgxLSU5EX1VOS05PV04QAhIQCgxLSU5EX1NUQVJURUQQAxISCg5LSU5EX1dJVEhEUkFXThAEEg8KC0tJTkRfQ0hBUkdFEAUSEQoNS0lORF9FU1RJTUFURRAGQgsKCV9uYW5vX3VzZCLQAgoQU2V0V29ya2VyUmVxdWVzdBInCgZoZWFkZXIYASABKAsyFy5jb29yZC52MS5SZXF1ZXN0SGVhZGVyEg0KBXR5cGVzGAIgAygJEjYKBmxhYmVscxgDIAMoCzImLmNvb3JkLnYxLlNldFdvcmtlclJlcXVlc3QuTGFiZWxzRW50cnkSPAoJcmVzb3VyY2VzGAQgAygLMikuY29vcmQudjEuU2V0V29ya2VyUmVxdWVzdC5SZXNvdXJjZXNFbnRyeRISCgVzbG90cxgFIAEoDUgAiAEBEg8KB3ZlcnNpb24YbiABKAkaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ARowCg5SZXNvdXJjZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBQggKBl9zbG90cyI9ChFTZXRXb3JrZXJSZXNwb25zZRIoCgZoZWFkZXIYASABKAsyGC5jb29yZC52MS5SZXNwb25zZUhlYWRlciqMAQoHTGFiZWxPcBIYChRMQUJFTF9PUF9VTlNQRUNJRklFRBAAEhIKDkxBQkVMX09QX0VRVUFMEAESFgoSTEFCRUxfT1BfTk9UX0VRVUFMEAISDwoLTEFCRUxfT1BfSU4QAxIVChFMQUJFTF9PUF9BVF9MRUFTVBAEEhMKD0xBQkVMX09QX0VYSVNUUxAFKvQBChNDb25jdXJyZW5jeVN0cmF0ZWd5Eh4KGkNPTkNVUlJFTkNZX1NUUkFURUdZX1FVRVVFEAASJgoiQ09OQ1VSUkVOQ1lfU1RSQVRFR1lfQ0FOQ0VMX05FV0VTVBABEiYKIkNPTkNVUlJFTkNZX1NUUkFURUdZX0NBTkNFTF9PTERFU1QQAhIgChxDT05DVVJSRU5DWV9TVFJBVEVHWV9SRVBMQUNFEAMSIAocQ09OQ1VSUkVOQ1lfU1RSQVRFR1lfT1JERVJFRBAEEikKJUNPTkNVUlJFTkNZX1NUUkFURUdZX09SREVSRURfQkxPQ0tJTkcQBTJSCgpTY2hlZHVsaW5nEkQKCVNldFdvcmtlchIaLmNvb3JkLnYxLlNldFdvcmtlclJlcXVlc3QaGy5jb29yZC52MS5TZXRXb3JrZXJSZXNwb25zZUI6Cghjb29yZC52MUIUU2NoZWR1bGluZ091dGVyQ2xhc3NaGGNvb3JkcGIvY29vcmQvdjE7Y29vcmR2MWIGcHJvdG8z", [file_coord_v1_common]);
+  fileDesc("Chljb29yZC92MS9zY2hlZHVsaW5nLnByb3RvEghjb29yZC52MSJLCgtSZXF1aXJlbWVudBINCgVsYWJlbBgBIAEoCRIdCgJvcBgCIAEoDjIRLmNvb3JkLnYxLkxhYmVsT3ASDgoGdmFsdWVzGAMgAygJIjcKBFJhdGUSDQoFY291bnQYASABKAQSEQoJcGVyaW9kX21zGAIgASgEEg0KBWJ1cnN0GAMgASgEIl0KBkJ1ZGdldBIOCgZhbW91bnQYASABKAQSEQoJcGVyaW9kX21zGAIgASgEEg8KB21vbnRobHkYAyABKAgSEQoJdGltZV96b25lGAQgASgJEgwKBGhhcmQYBSABKAgirAMKBU5lZWRzEisKDHJlcXVpcmVtZW50cxgBIAMoCzIVLmNvb3JkLnYxLlJlcXVpcmVtZW50EjEKCXJlc291cmNlcxgCIAMoCzIeLmNvb3JkLnYxLk5lZWRzLlJlc291cmNlc0VudHJ5EisKBmxpbWl0cxgDIAMoCzIbLmNvb3JkLnYxLk5lZWRzLkxpbWl0c0VudHJ5EhcKD2NvbmN1cnJlbmN5X2tleRgEIAEoCRIZChFjb25jdXJyZW5jeV9saW1pdBgFIAEoBBIUCgxmYWlybmVzc19rZXkYBiABKAkSOwoUY29uY3VycmVuY3lfc3RyYXRlZ3kYByABKA4yHS5jb29yZC52MS5Db25jdXJyZW5jeVN0cmF0ZWd5EhQKDGFmZmluaXR5X2tleRgIIAEoCRIYChBhZmZpbml0eV93YWl0X21zGAkgASgEGjAKDlJlc291cmNlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAEaLQoLTGltaXRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ASKUAgoHQ2hhcmdlcxInCgNuZXcYASADKAsyGi5jb29yZC52MS5DaGFyZ2VzLk5ld0VudHJ5EjEKCHJlcGxheWVkGAIgAygLMh8uY29vcmQudjEuQ2hhcmdlcy5SZXBsYXllZEVudHJ5EiIKBWNhbGxzGAMgAygLMhMuY29vcmQudjEuTW9kZWxDYWxsEhEKCXBhaWRfdXNlcxgEIAMoBBIZChFwYWlkX3VzZXNfdmVyc2lvbhgFIAEoBBoqCghOZXdFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBGi8KDVJlcGxheWVkRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ASLRBAoJTW9kZWxDYWxsEg4KBm51bWJlchgBIAEoBBIQCghyZXBsYXllZBgCIAEoCBIMCgRzdGVwGAMgASgJEg0KBW1vZGVsGAQgASgJEhAKCHByb3ZpZGVyGAUgASgJEhQKDGlucHV0X3Rva2VucxgGIAEoBBIVCg1vdXRwdXRfdG9rZW5zGAcgASgEEhkKEWNhY2hlX3JlYWRfdG9rZW5zGAggASgEEhoKEmNhY2hlX3dyaXRlX3Rva2VucxgJIAEoBBIYChByZWFzb25pbmdfdG9rZW5zGAogASgEEhIKCmxhdGVuY3lfbXMYCyABKAQSFQoIbmFub191c2QYDCABKARIAIgBARImCgRraW5kGA0gASgOMhguY29vcmQudjEuTW9kZWxDYWxsLktpbmQSDwoHcmVxdWVzdBgOIAEoBBIxCgdjaGFyZ2VzGA8gAygLMiAuY29vcmQudjEuTW9kZWxDYWxsLkNoYXJnZXNFbnRyeRIYChBlc3RpbWF0ZWRfdG9rZW5zGBAgASgEGi4KDENoYXJnZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIoYBCgRLaW5kEg8KC0tJTkRfQklMTEVEEAASEQoNS0lORF9SRUpFQ1RFRBABEhAKDEtJTkRfVU5LTk9XThACEhAKDEtJTkRfU1RBUlRFRBADEhIKDktJTkRfV0lUSERSQVdOEAQSDwoLS0lORF9DSEFSR0UQBRIRCg1LSU5EX0VTVElNQVRFEAZCCwoJX25hbm9fdXNkItACChBTZXRXb3JrZXJSZXF1ZXN0EicKBmhlYWRlchgBIAEoCzIXLmNvb3JkLnYxLlJlcXVlc3RIZWFkZXISDQoFdHlwZXMYAiADKAkSNgoGbGFiZWxzGAMgAygLMiYuY29vcmQudjEuU2V0V29ya2VyUmVxdWVzdC5MYWJlbHNFbnRyeRI8CglyZXNvdXJjZXMYBCADKAsyKS5jb29yZC52MS5TZXRXb3JrZXJSZXF1ZXN0LlJlc291cmNlc0VudHJ5EhIKBXNsb3RzGAUgASgNSACIAQESDwoHdmVyc2lvbhhuIAEoCRotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBGjAKDlJlc291cmNlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAFCCAoGX3Nsb3RzIj0KEVNldFdvcmtlclJlc3BvbnNlEigKBmhlYWRlchgBIAEoCzIYLmNvb3JkLnYxLlJlc3BvbnNlSGVhZGVyKowBCgdMYWJlbE9wEhgKFExBQkVMX09QX1VOU1BFQ0lGSUVEEAASEgoOTEFCRUxfT1BfRVFVQUwQARIWChJMQUJFTF9PUF9OT1RfRVFVQUwQAhIPCgtMQUJFTF9PUF9JThADEhUKEUxBQkVMX09QX0FUX0xFQVNUEAQSEwoPTEFCRUxfT1BfRVhJU1RTEAUq9AEKE0NvbmN1cnJlbmN5U3RyYXRlZ3kSHgoaQ09OQ1VSUkVOQ1lfU1RSQVRFR1lfUVVFVUUQABImCiJDT05DVVJSRU5DWV9TVFJBVEVHWV9DQU5DRUxfTkVXRVNUEAESJgoiQ09OQ1VSUkVOQ1lfU1RSQVRFR1lfQ0FOQ0VMX09MREVTVBACEiAKHENPTkNVUlJFTkNZX1NUUkFURUdZX1JFUExBQ0UQAxIgChxDT05DVVJSRU5DWV9TVFJBVEVHWV9PUkRFUkVEEAQSKQolQ09OQ1VSUkVOQ1lfU1RSQVRFR1lfT1JERVJFRF9CTE9DS0lORxAFMlIKClNjaGVkdWxpbmcSRAoJU2V0V29ya2VyEhouY29vcmQudjEuU2V0V29ya2VyUmVxdWVzdBobLmNvb3JkLnYxLlNldFdvcmtlclJlc3BvbnNlQjoKCGNvb3JkLnYxQhRTY2hlZHVsaW5nT3V0ZXJDbGFzc1oYY29vcmRwYi9jb29yZC92MTtjb29yZHYxYgZwcm90bzM", [file_coord_v1_common]);
 
 /**
  * A condition on a worker's labels.
@@ -46,6 +46,84 @@ export type Requirement = Message<"coord.v1.Requirement"> & {
  */
 export const RequirementSchema: GenMessage<Requirement> = /*@__PURE__*/
   messageDesc(file_coord_v1_scheduling, 0);
+
+/**
+ * A count per period, spread evenly (generic cell rate algorithm).
+ *
+ * @generated from message coord.v1.Rate
+ */
+export type Rate = Message<"coord.v1.Rate"> & {
+  /**
+   * @generated from field: uint64 count = 1;
+   */
+  count: bigint;
+
+  /**
+   * @generated from field: uint64 period_ms = 2;
+   */
+  periodMs: bigint;
+
+  /**
+   * The maximum burst. 0 = 100 ms worth of the rate, and at least 1.
+   *
+   * @generated from field: uint64 burst = 3;
+   */
+  burst: bigint;
+};
+
+/**
+ * Describes the message coord.v1.Rate.
+ * Use `create(RateSchema)` to create a new message.
+ */
+export const RateSchema: GenMessage<Rate> = /*@__PURE__*/
+  messageDesc(file_coord_v1_scheduling, 1);
+
+/**
+ * An amount per period of wall-clock time. A task's declared cost is reserved while it runs.
+ *
+ * @generated from message coord.v1.Budget
+ */
+export type Budget = Message<"coord.v1.Budget"> & {
+  /**
+   * @generated from field: uint64 amount = 1;
+   */
+  amount: bigint;
+
+  /**
+   * 0 = the budget never resets, unless it is monthly.
+   *
+   * @generated from field: uint64 period_ms = 2;
+   */
+  periodMs: bigint;
+
+  /**
+   * Resets at midnight on the first day of each month.
+   *
+   * @generated from field: bool monthly = 3;
+   */
+  monthly: boolean;
+
+  /**
+   * The IANA zone of a monthly budget, a whole number of hours from UTC. Empty = UTC.
+   *
+   * @generated from field: string time_zone = 4;
+   */
+  timeZone: string;
+
+  /**
+   * Each metered model request of a running task must be admitted: see TakeLimitRequest.
+   *
+   * @generated from field: bool hard = 5;
+   */
+  hard: boolean;
+};
+
+/**
+ * Describes the message coord.v1.Budget.
+ * Use `create(BudgetSchema)` to create a new message.
+ */
+export const BudgetSchema: GenMessage<Budget> = /*@__PURE__*/
+  messageDesc(file_coord_v1_scheduling, 2);
 
 /**
  * What a task needs in order to start, in addition to a free slot.
@@ -120,7 +198,7 @@ export type Needs = Message<"coord.v1.Needs"> & {
  * Use `create(NeedsSchema)` to create a new message.
  */
 export const NeedsSchema: GenMessage<Needs> = /*@__PURE__*/
-  messageDesc(file_coord_v1_scheduling, 1);
+  messageDesc(file_coord_v1_scheduling, 3);
 
 /**
  * The running totals spent under one lease, by limit name. Only the increase over earlier reports
@@ -171,7 +249,7 @@ export type Charges = Message<"coord.v1.Charges"> & {
  * Use `create(ChargesSchema)` to create a new message.
  */
 export const ChargesSchema: GenMessage<Charges> = /*@__PURE__*/
-  messageDesc(file_coord_v1_scheduling, 2);
+  messageDesc(file_coord_v1_scheduling, 4);
 
 /**
  * One request to a model. A worker reports its start, and then how it has ended. The run history
@@ -291,7 +369,7 @@ export type ModelCall = Message<"coord.v1.ModelCall"> & {
  * Use `create(ModelCallSchema)` to create a new message.
  */
 export const ModelCallSchema: GenMessage<ModelCall> = /*@__PURE__*/
-  messageDesc(file_coord_v1_scheduling, 3);
+  messageDesc(file_coord_v1_scheduling, 5);
 
 /**
  * @generated from enum coord.v1.ModelCall.Kind
@@ -351,7 +429,7 @@ export enum ModelCall_Kind {
  * Describes the enum coord.v1.ModelCall.Kind.
  */
 export const ModelCall_KindSchema: GenEnum<ModelCall_Kind> = /*@__PURE__*/
-  enumDesc(file_coord_v1_scheduling, 3, 0);
+  enumDesc(file_coord_v1_scheduling, 5, 0);
 
 /**
  * @generated from message coord.v1.SetWorkerRequest
@@ -401,7 +479,7 @@ export type SetWorkerRequest = Message<"coord.v1.SetWorkerRequest"> & {
  * Use `create(SetWorkerRequestSchema)` to create a new message.
  */
 export const SetWorkerRequestSchema: GenMessage<SetWorkerRequest> = /*@__PURE__*/
-  messageDesc(file_coord_v1_scheduling, 4);
+  messageDesc(file_coord_v1_scheduling, 6);
 
 /**
  * @generated from message coord.v1.SetWorkerResponse
@@ -418,7 +496,7 @@ export type SetWorkerResponse = Message<"coord.v1.SetWorkerResponse"> & {
  * Use `create(SetWorkerResponseSchema)` to create a new message.
  */
 export const SetWorkerResponseSchema: GenMessage<SetWorkerResponse> = /*@__PURE__*/
-  messageDesc(file_coord_v1_scheduling, 5);
+  messageDesc(file_coord_v1_scheduling, 7);
 
 /**
  * How a worker label is compared.

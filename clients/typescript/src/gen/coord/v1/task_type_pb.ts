@@ -8,6 +8,8 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { RequestHeader, ResponseHeader } from "./common_pb.js";
 import { file_coord_v1_common } from "./common_pb.js";
+import type { Budget, Rate } from "./scheduling_pb.js";
+import { file_coord_v1_scheduling } from "./scheduling_pb.js";
 import type { TaskSpec } from "./task_spec_pb.js";
 import { file_coord_v1_task_spec } from "./task_spec_pb.js";
 import type { Message } from "@bufbuild/protobuf";
@@ -16,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file coord/v1/task_type.proto.
  */
 export const file_coord_v1_task_type: GenFile = /*@__PURE__*/
-  fileDesc("Chhjb29yZC92MS90YXNrX3R5cGUucHJvdG8SCGNvb3JkLnYxIlkKDVRhc2tQYXJhbWV0ZXISDAoEbmFtZRgBIAEoCRIQCghyZXF1aXJlZBgCIAEoCBIUCgxrZXl3b3JkX29ubHkYAyABKAgSEgoKbGlzdF9kZXB0aBgEIAEoDSJBCgxBcmd1bWVudFN0ZXASDQoFbmFtZXMYASADKAkSFQoIZmFsbGJhY2sYAiABKAlIAIgBAUILCglfZmFsbGJhY2sixQEKDkFyZ3VtZW50T3B0aW9uEg4KBm9wdGlvbhgBIAEoCRIkCgRwYXRoGAIgAygLMhYuY29vcmQudjEuQXJndW1lbnRTdGVwEg8KB2lzX3V1aWQYAyABKAgSOgoJc3BlbGxpbmdzGAQgAygLMicuY29vcmQudjEuQXJndW1lbnRPcHRpb24uU3BlbGxpbmdzRW50cnkaMAoOU3BlbGxpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKrAgoIVGFza1R5cGUSDAoEbmFtZRgBIAEoCRIPCgdhbGlhc2VzGAIgAygJEhMKC2Rlc2NyaXB0aW9uGAMgASgJEhYKDnBheWxvYWRfc2NoZW1hGAQgASgJEhUKDXJlc3VsdF9zY2hlbWEYBSABKAkSIwoHb3B0aW9ucxgGIAEoCzISLmNvb3JkLnYxLlRhc2tTcGVjEisKCnBhcmFtZXRlcnMYByADKAsyFy5jb29yZC52MS5UYXNrUGFyYW1ldGVyEjAKDmZyb21fYXJndW1lbnRzGAggAygLMhguY29vcmQudjEuQXJndW1lbnRPcHRpb24SEgoKcmF0ZV9saW1pdBgJIAEoCRIQCgh1bmxpc3RlZBgKIAEoCBISCgpkZWZpbml0aW9uGAsgASgJIqgBChdEZWNsYXJlVGFza1R5cGVzUmVxdWVzdBInCgZoZWFkZXIYASABKAsyFy5jb29yZC52MS5SZXF1ZXN0SGVhZGVyEg0KBXF1ZXVlGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSEwoLZmluZ2VycHJpbnQYBCABKAkSIQoFdHlwZXMYBSADKAsyEi5jb29yZC52MS5UYXNrVHlwZRIMCgRjb2RlGAYgASgJIjUKEFRhc2tUeXBlQ29uZmxpY3QSDAoEbmFtZRgBIAEoCRITCgtkZWZpbml0aW9ucxgCIAMoCSLCAQoYRGVjbGFyZVRhc2tUeXBlc1Jlc3BvbnNlEigKBmhlYWRlchgBIAEoCzIYLmNvb3JkLnYxLlJlc3BvbnNlSGVhZGVyEhAKCGRlY2xhcmVkGAIgASgIEhgKEGVhcmxpZXJfdGFza19pZHMYAyADKAkSDQoFa25vd24YBCABKAgSLQoJY29uZmxpY3RzGAUgAygLMhouY29vcmQudjEuVGFza1R5cGVDb25mbGljdBISCgpyZWNoZWNrX21zGAYgASgEIpUBCg5QYXlsb2FkUmVhZGluZxINCgVpbmRleBgBIAEoDRIPCgdiaW5kaW5nGAIgASgEEjQKBnZhbHVlcxgDIAMoCzIkLmNvb3JkLnYxLlBheWxvYWRSZWFkaW5nLlZhbHVlc0VudHJ5Gi0KC1ZhbHVlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEyXQoJVGFza1R5cGVzElAKB0RlY2xhcmUSIS5jb29yZC52MS5EZWNsYXJlVGFza1R5cGVzUmVxdWVzdBoiLmNvb3JkLnYxLkRlY2xhcmVUYXNrVHlwZXNSZXNwb25zZUI4Cghjb29yZC52MUISVGFza1R5cGVPdXRlckNsYXNzWhhjb29yZHBiL2Nvb3JkL3YxO2Nvb3JkdjFiBnByb3RvMw", [file_coord_v1_common, file_coord_v1_task_spec]);
+  fileDesc("Chhjb29yZC92MS90YXNrX3R5cGUucHJvdG8SCGNvb3JkLnYxIlkKDVRhc2tQYXJhbWV0ZXISDAoEbmFtZRgBIAEoCRIQCghyZXF1aXJlZBgCIAEoCBIUCgxrZXl3b3JkX29ubHkYAyABKAgSEgoKbGlzdF9kZXB0aBgEIAEoDSJBCgxBcmd1bWVudFN0ZXASDQoFbmFtZXMYASADKAkSFQoIZmFsbGJhY2sYAiABKAlIAIgBAUILCglfZmFsbGJhY2sixQEKDkFyZ3VtZW50T3B0aW9uEg4KBm9wdGlvbhgBIAEoCRIkCgRwYXRoGAIgAygLMhYuY29vcmQudjEuQXJndW1lbnRTdGVwEg8KB2lzX3V1aWQYAyABKAgSOgoJc3BlbGxpbmdzGAQgAygLMicuY29vcmQudjEuQXJndW1lbnRPcHRpb24uU3BlbGxpbmdzRW50cnkaMAoOU3BlbGxpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKrAgoIVGFza1R5cGUSDAoEbmFtZRgBIAEoCRIPCgdhbGlhc2VzGAIgAygJEhMKC2Rlc2NyaXB0aW9uGAMgASgJEhYKDnBheWxvYWRfc2NoZW1hGAQgASgJEhUKDXJlc3VsdF9zY2hlbWEYBSABKAkSIwoHb3B0aW9ucxgGIAEoCzISLmNvb3JkLnYxLlRhc2tTcGVjEisKCnBhcmFtZXRlcnMYByADKAsyFy5jb29yZC52MS5UYXNrUGFyYW1ldGVyEjAKDmZyb21fYXJndW1lbnRzGAggAygLMhguY29vcmQudjEuQXJndW1lbnRPcHRpb24SEgoKcmF0ZV9saW1pdBgJIAEoCRIQCgh1bmxpc3RlZBgKIAEoCBISCgpkZWZpbml0aW9uGAsgASgJIs4DChdEZWNsYXJlVGFza1R5cGVzUmVxdWVzdBInCgZoZWFkZXIYASABKAsyFy5jb29yZC52MS5SZXF1ZXN0SGVhZGVyEg0KBXF1ZXVlGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSEwoLZmluZ2VycHJpbnQYBCABKAkSIQoFdHlwZXMYBSADKAsyEi5jb29yZC52MS5UYXNrVHlwZRIMCgRjb2RlGAYgASgJEhMKC2FwcGxpY2F0aW9uGBQgASgJEhEKCXNjaGVkdWxlcxgVIAMoCRI7CgVyYXRlcxgWIAMoCzIsLmNvb3JkLnYxLkRlY2xhcmVUYXNrVHlwZXNSZXF1ZXN0LlJhdGVzRW50cnkSPwoHYnVkZ2V0cxgXIAMoCzIuLmNvb3JkLnYxLkRlY2xhcmVUYXNrVHlwZXNSZXF1ZXN0LkJ1ZGdldHNFbnRyeRo8CgpSYXRlc0VudHJ5EgsKA2tleRgBIAEoCRIdCgV2YWx1ZRgCIAEoCzIOLmNvb3JkLnYxLlJhdGU6AjgBGkAKDEJ1ZGdldHNFbnRyeRILCgNrZXkYASABKAkSHwoFdmFsdWUYAiABKAsyEC5jb29yZC52MS5CdWRnZXQ6AjgBIjUKEFRhc2tUeXBlQ29uZmxpY3QSDAoEbmFtZRgBIAEoCRITCgtkZWZpbml0aW9ucxgCIAMoCSLCAQoYRGVjbGFyZVRhc2tUeXBlc1Jlc3BvbnNlEigKBmhlYWRlchgBIAEoCzIYLmNvb3JkLnYxLlJlc3BvbnNlSGVhZGVyEhAKCGRlY2xhcmVkGAIgASgIEhgKEGVhcmxpZXJfdGFza19pZHMYAyADKAkSDQoFa25vd24YBCABKAgSLQoJY29uZmxpY3RzGAUgAygLMhouY29vcmQudjEuVGFza1R5cGVDb25mbGljdBISCgpyZWNoZWNrX21zGAYgASgEIpUBCg5QYXlsb2FkUmVhZGluZxINCgVpbmRleBgBIAEoDRIPCgdiaW5kaW5nGAIgASgEEjQKBnZhbHVlcxgDIAMoCzIkLmNvb3JkLnYxLlBheWxvYWRSZWFkaW5nLlZhbHVlc0VudHJ5Gi0KC1ZhbHVlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEyXQoJVGFza1R5cGVzElAKB0RlY2xhcmUSIS5jb29yZC52MS5EZWNsYXJlVGFza1R5cGVzUmVxdWVzdBoiLmNvb3JkLnYxLkRlY2xhcmVUYXNrVHlwZXNSZXNwb25zZUI4Cghjb29yZC52MUISVGFza1R5cGVPdXRlckNsYXNzWhhjb29yZHBiL2Nvb3JkL3YxO2Nvb3JkdjFiBnByb3RvMw", [file_coord_v1_common, file_coord_v1_scheduling, file_coord_v1_task_spec]);
 
 /**
  * A parameter of a task function. A single parameter's argument is the whole payload.
@@ -243,6 +245,35 @@ export type DeclareTaskTypesRequest = Message<"coord.v1.DeclareTaskTypesRequest"
    * @generated from field: string code = 6;
    */
   code: string;
+
+  /**
+   * A name that the application's workers keep across deploys. Empty if the caller may have only a
+   * part of its code.
+   *
+   * @generated from field: string application = 20;
+   */
+  application: string;
+
+  /**
+   * All schedules that the caller's code declares, for any queue. A schedule that an application
+   * has listed is paused once that has workers, and no worker lists the schedule.
+   *
+   * @generated from field: repeated string schedules = 21;
+   */
+  schedules: string[];
+
+  /**
+   * The rates and budgets in the caller's code, by limit. When no worker lists the value that is in
+   * effect, a limit returns to an earlier declared one that a worker lists.
+   *
+   * @generated from field: map<string, coord.v1.Rate> rates = 22;
+   */
+  rates: { [key: string]: Rate };
+
+  /**
+   * @generated from field: map<string, coord.v1.Budget> budgets = 23;
+   */
+  budgets: { [key: string]: Budget };
 };
 
 /**
