@@ -144,8 +144,8 @@ def _declare(
         earlier = _earlier_tasks(tables, queue, new)
         if new and ctx.level >= EARLY_TASKS_LEVEL and _has_waiting_tasks(tables, queue):
             declared.catch_up(queue, 0)
-        created = Catalog(key, command.version, command.types, application=command.application)
-        created.schedules, created.limits = frozenset(command.schedules), command.limits
+        created = Catalog(key, command.version, command.types, size=size, limits=command.limits)
+        created.application, created.schedules = command.application, frozenset(command.schedules)
         declared.catalogs.insert(key, created)
         declared.index(declared.catalogs[key])
     catalog = declared.catalogs.edit(key)
