@@ -20,10 +20,10 @@ from coord.client.owned.kinds import SCHEDULE
 from coord.client.schedules.schedules import declared_in
 from coord.client.schedules.types import overlap_number
 from coord.common.task_options.conflicts import check_options
-from coord.core.base.limits import MAX_DECLARER_QUEUES
 from coord.workflow.problems import did_you_mean
 
 _MAX_MS: Final = 366 * 86_400_000
+_MAX_QUEUES: Final = 16  # the cluster's limit
 
 R = TypeVar("R")
 Scheduled = TypeVar("Scheduled", bound=TaskFunction[..., Any] | WorkflowFunction[..., Any])
@@ -87,7 +87,7 @@ class ScheduleDeclaration:
         async def put(client: Client) -> str:
             version, stored = self._registry.app_version, await stored_name(client)
             queues = list(dict.fromkeys((owner.queue, *self._registry.queues)))
-            with running_as(version), declaring(version), declared_in(queues[:MAX_DECLARER_QUEUES]):
+            with running_as(version), declaring(version), declared_in(queues[:_MAX_QUEUES]):
                 await function.define_limits(client)
                 return await client.schedules.put(stored, self._cron, **target, **self._options)
 
