@@ -167,14 +167,7 @@ PinReleases = Annotated[
         " that it began with",
     ),
 ]
-KeepReleases = Annotated[
-    bool,
-    typer.Option(
-        "--keep-releases",
-        help="Store the source, signed with COORD_RELEASE_KEY, and continue runs that new code"
-        " does not fit with the code that they last ran with",
-    ),
-]
+KeepReleases = Annotated[bool, typer.Option("--keep-releases", hidden=True)]
 DryRun = Annotated[
     bool, typer.Option("--dry-run", help="List what the release includes and leaves out, and exit")
 ]
@@ -266,11 +259,15 @@ def run(
     pin_releases: PinReleases = False,
 ) -> None:
     """Serve the handlers of a Python module."""
-    if pin_releases and keep_releases:
-        stop(EXIT_USAGE, "--pin-releases replaces --keep-releases: remove one of them")
-    has_release = pin_releases or keep_releases
+    if keep_releases:
+        stop(
+            EXIT_USAGE,
+            "--keep-releases is no longer supported, because it could mix two releases in one run."
+            " Replace it with --pin-releases, and keep the key: its runs finish as pinned ones",
+        )
+    has_release = pin_releases
     if dry_run and not has_release:
-        stop(EXIT_USAGE, "--dry-run requires --keep-releases or --pin-releases")
+        stop(EXIT_USAGE, "--dry-run requires --pin-releases")
     if debug and (reload or process.processes > 1):
         stop(
             EXIT_USAGE,
@@ -296,18 +293,16 @@ def run(
     config = _config(
         queues or ",".join(registry.queues), process, restart_stuck_after, stop_timeout_ms
     )
-    release = _release(registry, config, module, pin_releases, dry_run) if has_release else None
+    release = _release(registry, config, module, dry_run) if has_release else None
     runner = IsolatingRunner(registry, module, folder, kill_after_ms=config.cancel_grace_ms)
     _serve(
         RegistryRunner(registry) if debug else runner, config, process, debug=debug, release=release
     )
 
 
-def _release(
-    registry: Registry, config: WorkerConfig, module: str, pins: bool, dry_run: bool
-) -> OwnRelease:
+def _release(registry: Registry, config: WorkerConfig, module: str, dry_run: bool) -> OwnRelease:
     try:
-        release = own_release(registry, config.queues, module, pins=pins)
+        release = own_release(registry, config.queues, module)
         if dry_run:
             show(release.listing())
             raise typer.Exit(0)

@@ -135,7 +135,7 @@ class Agent(_RegistryHolder):
         resources: Mapping[str, int] | None = None,
         drain_timeout_ms: Duration | None = None,
         connect_timeout_ms: Duration | None = None,
-        keep_releases: bool = False,
+        keep_releases: Literal[False] = False,
         pin_releases: bool = False,
         stop_timeout_ms: Duration | None = None,
     ) -> AbstractAsyncContextManager[Client]:
@@ -147,12 +147,16 @@ class Agent(_RegistryHolder):
         if a configured cluster is down.
 
         The options are those of `agentnode run`. `slots` defaults to 100, or to 8 if all handlers
-        run in threads. The drain and connect timeouts default to 5 seconds. `pin_releases` and
-        `keep_releases` raise LoadError if the application cannot be stored; see
-        docs/guides/deploying.md.
+        run in threads. The drain and connect timeouts default to 5 seconds. `pin_releases`
+        raises LoadError if the application cannot be stored; see docs/guides/deploying.md.
+        `keep_releases` accepts only its default.
         """
-        if pin_releases and keep_releases:
-            raise ValueError("pin_releases replaces keep_releases: remove one of them")
+        if keep_releases:
+            raise ValueError(
+                "keep_releases is no longer supported, because it could mix two releases in one"
+                " run. Replace it with pin_releases=True, and keep the key: its runs then finish as"
+                " pinned ones"
+            )
         return self._host.serve(
             {
                 "slots": slots,
@@ -163,7 +167,7 @@ class Agent(_RegistryHolder):
                 "connect_timeout_ms": connect_timeout_ms,
                 "stop_timeout_ms": stop_timeout_ms,
             },
-            releases="pin" if pin_releases else "keep" if keep_releases else None,
+            pins=pin_releases,
         )
 
     @cached_property

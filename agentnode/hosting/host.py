@@ -12,7 +12,7 @@ from functools import partial
 from importlib import import_module
 from os import getpid
 from pathlib import Path
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from agentnode.base.work.threads import LimitedExecutor
 from agentnode.config import WorkerConfig
@@ -54,12 +54,10 @@ class Host:
         self._store: Path | None = None  # the embedded store that was used last
 
     @asynccontextmanager
-    async def serve(
-        self, options: Mapping[str, Any], *, releases: Literal["pin", "keep"] | None = None
-    ) -> AsyncIterator[Client]:
+    async def serve(self, options: Mapping[str, Any], *, pins: bool) -> AsyncIterator[Client]:
         """See `Agent.serve`. `options` are fields of `WorkerConfig`, where None is the default."""
         _refuse_during_import("serve")
-        async with self._serving(options, is_server=True, releases=releases) as server:
+        async with self._serving(options, is_server=True, pins=pins) as server:
             self._servers.append(server)
             try:
                 yield server.client
@@ -92,11 +90,7 @@ class Host:
 
     @asynccontextmanager
     async def _serving(
-        self,
-        options: Mapping[str, Any],
-        *,
-        is_server: bool,
-        releases: Literal["pin", "keep"] | None = None,
+        self, options: Mapping[str, Any], *, is_server: bool, pins: bool = False
     ) -> AsyncIterator[_Serving]:
         registry, connections = self._registry, self._connections
         config, connected = self._config(registry, options), connections.connected()
@@ -113,10 +107,10 @@ class Host:
         if not is_posix():
             raise RuntimeError(needs_posix("a worker"))
         release = None
-        if releases:
+        if pins:
             from agentnode.releases.own import own_release
 
-            read = partial(own_release, registry, config.queues, pins=releases == "pin")
+            read = partial(own_release, registry, config.queues)
             release = (await asyncio.to_thread(read)).with_keys()
         import_worker = partial(import_module, "agentnode.hosting.worker")
         async with chosen_cluster(connected, import_worker) as cluster:

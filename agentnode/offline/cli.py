@@ -149,7 +149,7 @@ def check(
             from agentnode.releases.own import own_release
 
             with suppress(LoadError):  # then no run can move to it as a pinned release
-                own_release(registry, names, module, pins=True).follow_paths()
+                own_release(registry, names, module).follow_paths()
         return commands.check(registry, module, nodes, names, strict=strict, keep=keep, **options)
 
     answer = _offline(module, output, work)

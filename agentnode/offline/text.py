@@ -27,7 +27,7 @@ _SHOWN_IDS: Final = 5
 _SHOWN_CHARS: Final = 60
 _WORDS: Final[dict[Verdict, str]] = {
     "continue": "would continue",
-    "behind": "would stay on an earlier release, if workers pin or keep releases",
+    "behind": "would stay on an earlier release, if workers pin releases",
     "parked": "would be parked",
     "failed": "would fail",
     "unhandled": "would have no handler",

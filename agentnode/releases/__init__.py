@@ -1,1 +1,1 @@
-"""`--keep-releases`: a run that new code cannot continue uses the code that it last ran with."""
+"""Pinned releases: a run finishes on a stored copy of the code that it began with."""

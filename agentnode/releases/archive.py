@@ -4,10 +4,11 @@
     the manifest, as JSON; the name of the release is the start of its SHA-256
     the contents of the files, in the order of the manifest, compressed with zlib
 
-A pinned release has format 2, whose third part is a nonce and an AES-GCM ciphertext.
+In format 2, the third part is a nonce and an AES-GCM ciphertext. Format 1, which `--keep-releases`
+stored, is not encrypted. Workers only read it, and sign it again when the key is rotated.
 
 A worker parses only the list before it has verified a signature. There are no times, owners or
-links, so equal applications have equal names. A pinned one must also be in the same folder."""
+links, so equal applications in the same folder have equal names."""
 
 from __future__ import annotations
 
@@ -153,9 +154,7 @@ def python_version() -> str:
     return f"{sys.version_info.major}.{sys.version_info.minor}"
 
 
-def pack(
-    files: Mapping[str, Path], remedy: str = "move data away from prompts"
-) -> tuple[dict[str, int], str, bytes]:
+def pack(files: Mapping[str, Path], remedy: str) -> tuple[dict[str, int], str, bytes]:
     """Return the `files` and `digest` of a manifest, and the compressed contents."""
     sizes = {name: path.stat().st_size for name, path in files.items()}
     if sum(sizes.values()) > MAX_SOURCE_BYTES or len(sizes) > MAX_FILES:

@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from agentnode.base.identity import release_keys
 from agentnode.base.logs import get_logger
@@ -39,8 +39,8 @@ _MIN_KEY_CHARS: Final = 16
 
 @dataclass(frozen=True)
 class OwnRelease:
-    """`roots` and `places` are those of `Source`, and `paths` are its files on disk. Only a pinned
-    release has a `project`. The first of the `keys` signs."""
+    """`roots` and `places` are those of `Source`, and `paths` are its files on disk. The first of
+    the `keys` signs."""
 
     archive: Archive
     roots: Sequence[Path] = ()
@@ -52,15 +52,14 @@ class OwnRelease:
 
     def named_in(self, config: WorkerConfig) -> WorkerConfig:
         """Return the settings of a worker that tells the cluster its release."""
-        manifest = self.archive.manifest
-        names = [RELEASE_LABEL, PINS_LABEL] if manifest.is_pinned else [RELEASE_LABEL]
-        return replace(config, labels={**config.labels, **dict.fromkeys(names, manifest.name)})
+        labels = dict.fromkeys((RELEASE_LABEL, PINS_LABEL), self.archive.manifest.name)
+        return replace(config, labels={**config.labels, **labels})
 
     def with_keys(self) -> OwnRelease:
         """Add the keys from the environment. Raises LoadError if there are none."""
         if not (keys := release_keys()):
             raise LoadError(
-                f"keeping releases needs a secret in {RELEASE_KEY_VARIABLE}. Create one with"
+                f"pinning releases needs a secret in {RELEASE_KEY_VARIABLE}. Create one with"
                 " `openssl rand -hex 32`, and give it to all workers of this application"
             )
         if len(keys[0]) < _MIN_KEY_CHARS:
@@ -91,23 +90,21 @@ class OwnRelease:
         return "\n".join(map(escape_line, lines))
 
 
-def own_release(
-    registry: Registry, queues: Sequence[str], reference: str = "", *, pins: bool = False
-) -> OwnRelease:
+def own_release(registry: Registry, queues: Sequence[str], reference: str = "") -> OwnRelease:
     """Read the application's source, for a worker of these queues. Raises LoadError."""
     from agentnode.releases.project import IGNORE_FILE, Project  # slow to import
 
     if registry.version:
         raise LoadError(
-            "an agent with a version cannot keep releases, because its runs stay on the workers of"
+            "an agent with a version cannot pin releases, because its runs stay on the workers of"
             " that version: remove either the version or the option"
         )
     entry, modules = entry_of(registry, reference)
     try:
         source = Source(modules)
-        project = Project(source) if pins else None
-        paths = (project or source).files
-        files, digest, packed = pack(paths, f"list data in {IGNORE_FILE}") if pins else pack(paths)
+        project = Project(source)
+        paths = project.files
+        files, digest, packed = pack(paths, f"list data in {IGNORE_FILE}")
         executable = [name for name in files if paths[name].stat().st_mode & stat.S_IXUSR]
     except (OSError, FilesError) as error:
         raise LoadError(f"cannot read the application's source: {error}") from None
@@ -123,10 +120,11 @@ def own_release(
         files,
         digest,
         sorted({name for name, one in handlers if one is not None and one.process}),
+        PINNED_FORMAT,
+        project.roots,
+        executable,
+        project.origins,
     )
-    if project is not None:
-        layout: dict[str, Any] = {"roots": project.roots, "origins": project.origins}
-        manifest = replace(manifest, format=PINNED_FORMAT, executable=executable, **layout)
     archive, places = Archive(manifest, packed), source.places()
     commit = _commit_of(next(iter(source.files.values())).resolve())
     return OwnRelease(

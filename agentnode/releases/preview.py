@@ -12,9 +12,8 @@ from typing import NamedTuple
 from agentnode.base.identity import release_keys
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
-from agentnode.releases.archive import Archive, Manifest, UnusableError, pack, unverified, verified
+from agentnode.releases.archive import Archive, Manifest, UnusableError, unverified, verified
 from agentnode.releases.own import own_release
-from agentnode.releases.source import Source
 from agentnode.releases.store import download
 from agentnode.releases.unpacking import unpack
 from coord.client import Client, PermissionDeniedError
@@ -39,7 +38,6 @@ class Fallbacks:
         """`entry` is the module of `registry`, and `loaded` its release if it comes from one."""
         self._client, self._registry, self._entry = client, registry, entry
         self._judged: dict[str, Fallback] = {loaded: Fallback(is_local=True)} if loaded else {}
-        self._digests: dict[tuple[str, ...], str] = {}
         self._lock = asyncio.Lock()
 
     async def of(self, release: str) -> Fallback:
@@ -51,7 +49,7 @@ class Fallbacks:
 
     async def _judge(self, release: str) -> Fallback:
         if self._registry.version:
-            return Fallback("only an agent without a version can keep releases")
+            return Fallback("only an agent without a version can pin releases")
         try:
             if any(
                 one.name == release and one.retired
@@ -60,14 +58,9 @@ class Fallbacks:
                 return Fallback("an operator has retired it")
             stored, keys = await download(self._client, release), release_keys()
             archive = verified(stored, release, keys) if keys else unverified(stored, release)
-            manifest = archive.manifest
-            if manifest.is_pinned:
-                return self._compare(archive, is_verified=bool(keys))._replace(pinned=manifest)
+            return self._compare(archive, is_verified=bool(keys))._replace(pinned=archive.manifest)
         except (UnusableError, PermissionDeniedError) as error:
             return Fallback(str(error))
-        if manifest.digest == self._own_digest(tuple(manifest.modules)):
-            return Fallback("it has the same source, so a setting may have changed")
-        return self._compare(archive, is_verified=bool(keys))
 
     def _compare(self, archive: Archive, *, is_verified: bool) -> Fallback:
         """Compare a release with the local source and libraries."""
@@ -75,7 +68,7 @@ class Fallbacks:
         changes = ", ".join(old.changed_libraries())
         with suppress(LoadError):
             entry = self._entry or old.entry
-            own = own_release(self._registry, old.queues, entry, pins=old.is_pinned)
+            own = own_release(self._registry, old.queues, entry)
             local = own.archive.manifest
             if old.is_pinned and (local.files, local.digest) == (old.files, old.digest):
                 own.follow_paths()
@@ -83,10 +76,3 @@ class Fallbacks:
             if changes and is_verified and local.is_related(old):
                 return Fallback(changes=changes, unpack=partial(unpack, archive, own))
         return Fallback(changes=changes)
-
-    def _own_digest(self, modules: tuple[str, ...]) -> str:
-        if modules not in self._digests:
-            self._digests[modules] = ""
-            with suppress(LoadError, OSError):
-                self._digests[modules] = pack(Source(modules).files)[1]
-        return self._digests[modules]

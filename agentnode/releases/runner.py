@@ -1,13 +1,8 @@
-"""The runner of a worker that keeps releases. `coord.core.tasks.releases` is the cluster's part.
+"""The runner of a worker that pins releases. `coord.core.tasks.pinning` is the cluster's part.
 
-The worker's own code gets the first try. If that would park a task that has another release, the
-worker returns the task instead, and its next claim runs in a process of that release. If that
-cannot continue it either, the task returns once more, and the worker's own code parks it. So every
-replay has a lease of its own, and the note of a parked run describes the newest code. Only a lost
-lock is reported by the earlier release itself, so that a rerun begins at that block.
-
-If the worker pins releases, each claim already names the release that must run it
-(`coord.core.tasks.pinning`). That release parks the task itself, unless it was only on trial."""
+Each claim names the release that must run it, unless that is the worker's own. Such a task runs in
+a process of that release, which also parks it if necessary. The exception is a release on trial,
+as after a move: if that cannot continue the task, the worker returns it for its former release."""
 
 from __future__ import annotations
 
@@ -30,7 +25,7 @@ from agentnode.releases.archive import Archive, UnusableError
 from agentnode.releases.own import OwnRelease
 from agentnode.releases.process import ReleaseProcess
 from agentnode.releases.store import Store
-from agentnode.releases.turns import MAX_PINNED_PROCESSES, MAX_PROCESSES, Turns
+from agentnode.releases.turns import Turns
 from agentnode.runners.in_process import RegistryRunner, Runner
 from agentnode.runners.process_pool import Crash
 from agentnode.worker.lease_keeper_client import KeeperProcess
@@ -44,7 +39,6 @@ _WAIT_S: Final = 2.0  # for a release's turn, while the task occupies a slot
 _RETURN_MS: Final = 1_000
 _FAILURE_KEPT_S: Final = 60.0
 _MAX_PROBLEM_CHARS: Final = 300
-_MAX_REASON_CHARS: Final = 600  # the cluster keeps 1,024 of both together
 _MAX_SUSPECTS: Final = 1_000
 
 
@@ -56,13 +50,13 @@ def worker_for(
     keeper: KeeperProcess | None = None,
 ) -> tuple[Worker, AbstractAsyncContextManager[None]]:
     """Return a worker, and the block in which it must run. With its `own` release, which the
-    client's session must name, it keeps releases."""
+    client's session must name, it pins releases."""
     if own is None:
         return Worker(client, runner, config, keeper=keeper), nullcontext()
     assert isinstance(runner, RegistryRunner)
-    keeping = ReleaseRunner(runner, own, client, kill_after_ms=config.cancel_grace_ms)
-    worker = Worker(client, keeping, config, keeper=keeper)
-    return worker, keeping.serving(worker)
+    pinning = ReleaseRunner(runner, own, client, kill_after_ms=config.cancel_grace_ms)
+    worker = Worker(client, pinning, config, keeper=keeper)
+    return worker, pinning.serving(worker)
 
 
 class ReleaseRunner:
@@ -75,8 +69,7 @@ class ReleaseRunner:
         self._kill_after_s, self._cwd = kill_after_ms / 1_000, os.getcwd()
         self._store = Store(client, own)
         own.follow_paths()
-        self._pins = own.archive.manifest.is_pinned
-        self._turns = Turns[ReleaseProcess](MAX_PINNED_PROCESSES if self._pins else MAX_PROCESSES)
+        self._turns = Turns[ReleaseProcess]()
         self._processes: set[asyncio.Task[None]] = set()
         self._failures: dict[str, str] = {}  # why releases have recently failed to start
         self._suspects: dict[str, None] = {}  # tasks that may have crashed a shared process
@@ -112,47 +105,39 @@ class ReleaseRunner:
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
         claim = held.claim
-        try:
-            if claim.is_behind:
+        if claim.is_behind:
+            try:
                 try:
                     return await self._run_behind(held, services)
                 except UnusableError as error:
                     return await self._unusable(claim, _cut(str(error), _MAX_PROBLEM_CHARS))
-            if claim.is_bound and await self._store.lacks(claim.release, claim.queue, claim.type):
-                held.claim = claim._replace(is_bound=False)  # a task of another application
-            elif claim.is_bound and not claim.release_problem:
-                return _stays("that release has created it")
-        except CoordError as error:
-            return Unhandled(f"its release could not be fetched: {error}")
+            except CoordError as error:
+                return Unhandled(f"its release could not be fetched: {error}")
         if self._current.handler_of(held) is None:
             outcome: Outcome = Unhandled(f"no handler has the name or alias {claim.type!r}", "-")
         else:
-            if self._pins and claim.handover is not None and not claim.release:
+            if claim.handover is not None and not claim.release:
                 held.claim = claim._replace(is_bound=True)  # a reason for parking says so
             outcome = await self._current.run(held, services)
         if not (isinstance(outcome, Unhandled) and outcome.rejected_by):
             return outcome
-        reason = outcome.reason
-        if claim.release and not claim.release_problem:
-            return _stays(reason.partition(". ")[0])
-        if claim.release and not _has_lost_lock(outcome):  # no code can continue that
-            reason = _cut(reason, _MAX_REASON_CHARS).removesuffix(".")
-            reason += f". Its release {claim.release} cannot continue it: {claim.release_problem}"
-        # A worker with the same handlers that keeps no releases must not speak for this one.
-        return replace(outcome, reason=reason, rejected_by=self._own.archive.manifest.name)
+        if claim.release:
+            return _stays(outcome.reason.partition(". ")[0])
+        # A worker with the same handlers that pins no releases must not speak for this one.
+        return replace(outcome, rejected_by=self._own.archive.manifest.name)
 
     async def _unusable(self, claim: ClaimedTask, problem: str) -> Unhandled:
         """In a rolling deploy, the release's own workers may have the libraries or the key that
         this one lacks."""
         reason = f"its release {claim.release} cannot start: {problem}"
         cause = ReturnCause.RELEASE_CANNOT_START
-        if (claim.is_bound or self._pins) and not claim.release_problem:
+        if not claim.release_problem:
             live = [one.name for one in await self._client.deployments.releases() if one.workers]
             if claim.release in live and not await self._store.lacks(
                 claim.release, claim.queue, claim.type
             ):
                 return Unhandled(reason, cause=cause, delay_ms=_RETURN_MS)
-        if self._pins and claim.is_bound:
+        if claim.is_bound:
             return Unhandled(reason, self._own.archive.manifest.name, cause)
         return _leaves(problem)
 
@@ -160,7 +145,7 @@ class ReleaseRunner:
         claim = held.claim
         if problem := claim.release_problem or self._failures.get(claim.release):
             raise UnusableError(problem)
-        if is_final := self._pins and claim.is_bound:
+        if claim.is_bound:
             held.claim = claim._replace(release="")  # it has no other release to fall back on
         is_suspect = claim.task_id in self._suspects
         key = f"{claim.release} {claim.task_id}" if is_suspect else claim.release
@@ -188,10 +173,10 @@ class ReleaseRunner:
             return self._crashed(claim.task_id, ending)
         if not (isinstance(ending, Unhandled) and ending.rejected_by):
             return ending
-        if is_final or (_has_lost_lock(ending) and not self._pins):
+        if claim.is_bound:
             return replace(ending, rejected_by=self._own.archive.manifest.name)
         reason = ending.reason.partition(". ")[0]
-        if not _has_lost_lock(ending):
+        if ending.cause != ReturnCause.LOST_LOCK:
             reason = (
                 "the run does not fit it either, so a setting or a file outside the release may"
                 f" have changed ({reason})"
@@ -229,10 +214,6 @@ class ReleaseRunner:
             self._log.warning("release cannot start", release=release, reason=str(error))
             self._failures[release] = str(error)
             asyncio.get_running_loop().call_later(_FAILURE_KEPT_S, self._failures.pop, release, "")
-
-
-def _has_lost_lock(outcome: Unhandled) -> bool:
-    return outcome.cause == ReturnCause.LOST_LOCK
 
 
 def _stays(why: str) -> Unhandled:

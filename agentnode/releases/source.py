@@ -23,7 +23,6 @@ from typing import Final
 from agentnode.base.scripts import members_of
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry, _RegistryHolder
-from agentnode.releases.archive import ABOVE
 
 _OWN_PACKAGES: Final = frozenset({"agentnode", "coord"})
 _NOT_LIBRARIES: Final = _OWN_PACKAGES | sys.stdlib_module_names
@@ -181,12 +180,6 @@ class Source:
             for folder in [root / one for one in folders if one.parts or not is_library_root(root)]:
                 self._include(root, (one for one in _files(folder) if _PROMPT.fullmatch(one.name)))
                 self._include(root, _prompts_below(folder))
-        above = self.roots[0].parent
-        if not is_library_root(self.roots[0]) and (
-            self.roots[0].name == "src" or above == Path.cwd()
-        ):
-            for one in _prompts_below(above):
-                self.files[ABOVE + one.relative_to(above).as_posix()] = one
 
 
 def _prompts_below(folder: Path) -> Iterator[Path]:

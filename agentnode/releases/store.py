@@ -101,7 +101,7 @@ class Store:
             except CoordError as error:
                 if not is_worth_repeating(error) and error.reason != trouble:
                     trouble = error.reason
-                    self._log.warning("could not maintain the kept releases", error=str(error))
+                    self._log.warning("could not maintain the stored releases", error=str(error))
             await asyncio.sleep(_POLL_S)
 
     def _former_types(self) -> list[str]:

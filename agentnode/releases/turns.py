@@ -8,8 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, Generic, Protocol, TypeVar
 
-MAX_PROCESSES: Final = 4
-MAX_PINNED_PROCESSES: Final = 8
+MAX_PROCESSES: Final = 8
 IDLE_S: Final = 10.0
 _TURN_S: Final = 5.0
 _DRAIN_S: Final = 30.0  # after that, a process that could not give way gets another turn

@@ -72,10 +72,6 @@ from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.serializer.dropping import would_drop
 
 _EXIT_FORKED = 70
-_BOUND = (
-    "an earlier release has created the task, so this code may misread its arguments."
-    " --keep lets it run with this code"
-)
 _MAX_BUDGETS = 8  # in the outcome of an attempt
 
 
@@ -322,11 +318,7 @@ async def _input(handler: Handler, run: Run) -> Input:
 
 
 def _check_state(handler: Handler, run: Run, given: Input) -> None:
-    """Raise PayloadMismatchError if the input was meant for another release, or if the handler
-    would lose a field of the state of a restart."""
-    if run.held.claim.is_bound and run.held.claim.release_problem:
-        run.rules.parking.note_change(_BOUND)
-        raise PayloadMismatchError(_BOUND)
+    """Raise PayloadMismatchError if the handler would lose a field of the state of a restart."""
     if run.history.restart is None or not isinstance(given, Payload):
         return
     what = f"the stored state of {handler.name!r}"

@@ -1,4 +1,4 @@
-"""How long a run takes to wake up on a kept release whose process is not running.
+"""How long a run takes to wake up on an earlier release whose process is not running.
 
     python -m bench.profiling.release_wake [ROUNDS]
 
@@ -89,7 +89,7 @@ async def measure(rounds: int) -> list[tuple[float, float]]:
     found, task_id = [], ""
     async with Client() as client:
         for number in range(rounds + 1):
-            with _deployed(number, "--keep-releases") as folder:
+            with _deployed(number, "--pin-releases") as folder:
                 earlier, task_id = task_id, await _waiting_run(client)
                 if earlier:
                     await asyncio.sleep(2)  # the worker's helper processes are still starting

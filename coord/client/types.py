@@ -197,7 +197,7 @@ class ClaimedTask(NamedTuple):
     baggage: str = ""  # the request context of the submitter, as a W3C `baggage` header
     hedged: bool = False  # a second copy may run, with its own journal and idempotency keys
     has_hard_budgets: bool = False  # its namespace has some, so model requests need admission
-    release: str = ""  # with --keep-releases: the task's release, unless it is the worker's own
+    release: str = ""  # for a worker that pins: the task's release, unless it is the worker's own
     is_behind: bool = False  # the worker must run the task with that release
     release_problem: str = ""  # why that release cannot continue the task, if that is known
     is_bound: bool = False  # that release has created the task, so newer code must not run it

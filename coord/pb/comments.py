@@ -946,7 +946,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.Relatives": "The parent and children of a task. Only relatives that the caller may read are listed.",
     "coord.v1.Relatives.child_count": "All children that have not been purged.",
     "coord.v1.Relatives.children": "Up to 20 of the newest 1,000: dead cleanups first, then unfinished children.",
-    "coord.v1.ReleaseInfo": "A copy of an application's source, which `agentnode run --keep-releases` has stored.",
+    "coord.v1.ReleaseInfo": "A copy of an application's source, which a worker has stored.",
     "coord.v1.ReleaseInfo.runs": "The tasks and workflows that may still need it, because they are unfinished or can be retried.",
     "coord.v1.ReleaseInfo.workers": "Connected workers whose own code it is.",
     "coord.v1.ReleaseItem.cause": "The code for `reason`, such as CHANGED_CODE or LOST_LOCK. If it is empty or unknown, the cluster derives it: a `reason` that begins with \"the replay differs from the journal: \" has a cause of a replay.",

@@ -1,6 +1,5 @@
-"""A deploy that no run in flight fits, for workers that keep releases, and one that all runs
-fit, for workers that pin them, also as the fix for a dead run. These need workers of their own,
-so they are not a part of the catalog."""
+"""A deploy for workers that pin releases, also as the fix for a dead run. These need workers of
+their own, so they are not a part of the catalog."""
 
 from itertools import product
 
@@ -19,19 +18,12 @@ from tests.support.offline import checked
 from tests.support.releases import Keeper, release_of
 
 
-class Edited(Program):
-    async def serve(self, ctx, order):
-        await ctx.step(str, "a new first step")
-        return await super().serve(ctx, order)
-
-
 class Edit(Event):
     name = "deploy"  # the laws and features allow it what they allow a deploy
-    program = Edited
 
     async def strike(self):
         trial = self.trial
-        old, trial.program = trial.workers, self.program(trial, "second")
+        old, trial.program = trial.workers, Program(trial, "second")
         report = await checked(self.client, trial.program.agent)
         assert report.is_safe, report.groups
         assert report.counts["behind"]
@@ -43,10 +35,6 @@ class Edit(Event):
         calls = [one for one in self.trial.model.calls if one.task_id == self.call.task_id]
         has_stayed = calls[calls.index(self.call) + 1].release == "first"
         return has_stayed and self.trial.model.calls[-1].release == "second"
-
-
-class FittingEdit(Edit):
-    program = Program
 
 
 class RetryLatest(Retry):
@@ -78,16 +66,15 @@ def cases(event="deploy"):
 
 
 @pytest.mark.parametrize("case", list(cases()))
-@pytest.mark.parametrize("pins", [False, True], ids=["kept", "pinned"])
-async def test_runs_stay_on_their_release(case, pins, monkeypatch):
-    monkeypatch.setitem(EVENTS, "deploy", FittingEdit if pins else Edit)
-    await judge_with_releases(case, monkeypatch, pins=pins)
+async def test_runs_stay_on_their_release(case, monkeypatch):
+    monkeypatch.setitem(EVENTS, "deploy", Edit)
+    await judge_with_releases(case, monkeypatch)
 
 
 @pytest.mark.parametrize("case", list(cases("retry")))
 async def test_a_dead_run_continues_on_the_latest_release(case, monkeypatch):
     monkeypatch.setitem(EVENTS, "retry", RetryLatest)
-    await judge_with_releases(case, monkeypatch, pins=True)
+    await judge_with_releases(case, monkeypatch)
 
 
 def other_events():
@@ -101,14 +88,14 @@ def other_events():
 
 @pytest.mark.parametrize("case", list(other_events()))
 async def test_pinned_runs_obey_the_laws_in_other_events(case, monkeypatch):
-    await judge_with_releases(case, monkeypatch, pins=True)
+    await judge_with_releases(case, monkeypatch)
 
 
-async def judge_with_releases(case, monkeypatch, *, pins):
+async def judge_with_releases(case, monkeypatch):
     keeper = Keeper(None)
 
     def start_workers(trial, program):
-        keeper.cluster, own = trial.cluster, release_of(program.agent, program.release, pins=pins)
+        keeper.cluster, own = trial.cluster, release_of(program.agent, program.release)
         options = {"slots": 250, "name": program.release, "lease_ttl_ms": minutes(10)}
         return keeper.work(program.agent, own, **options)
 

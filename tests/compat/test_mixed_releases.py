@@ -107,15 +107,10 @@ async def test_a_run_that_the_release_has_pinned_keeps_its_files(site, old):
         assert worker.log.count("differs from its own copy") == 1
 
 
-async def test_each_version_starts_the_kept_releases_of_the_other(site, old):
-    marked = f"\ufeff{KEY}"
-    async with site.deployed(NEW, "a", "--keep-releases", key=marked, prompt="a"):
-        first, second = await site.start(), await site.start()
-    async with site.deployed(old, "b", "--keep-releases", key=marked, prompt="b"):
-        await site.wake(first, "code")
-        assert await site.result(first) == ["a"]
-        third = await site.start()
-    async with site.deployed(NEW, "c", "--keep-releases", prompt="c"):
-        await site.wake(second, "code", "prompt")
-        await site.wake(third, "code")
-        assert [await site.result(second), await site.result(third)] == [["a", "a"], ["b"]]
+async def test_a_run_on_a_kept_release_finishes_as_a_pinned_one(site, old):
+    """It would fit the new code too."""
+    async with site.deployed(old, "a", "--keep-releases", key=f"\ufeff{KEY}"):
+        task_id = await site.start()
+    await site.wake(task_id, "code", "prompt")
+    async with site.deployed(NEW, "c", "--pin-releases"):
+        assert await site.result(task_id) == ["a", "a"]

@@ -101,7 +101,7 @@ async def finish_handle(client: Client, facts: Facts, source: str) -> None:
 
 
 async def finish_on_kept_release(client: Client, facts: Facts) -> None:
-    async with app.deployed(client, "second") as ledger:
+    async with app.deployed(client, "second", option="--pin-releases") as ledger:
         assert await resumed(client, facts["on_release"]) == ["first draft", "first reply"]
         assert ledger.read_text() == "first reply\n"
 

@@ -95,30 +95,21 @@ async def test_the_work_finishes(
         await check_rollback(request, tmp_path)
 
 
-@pytest.mark.parametrize(
-    ("queue", "option", "edition"),
-    [
-        pytest.param("kept-shop", "--keep-releases", "second", marks=pytest.mark.slow),
-        pytest.param("kept-shop", "--pin-releases", "first", marks=pytest.mark.long),
-        pytest.param("pinned-shop", "--pin-releases", "first", marks=pytest.mark.slow),
-    ],
-)
-async def test_releases_from_another_python_finish_their_runs(
-    tmp_path: Path, queue: str, option: str, edition: str
-) -> None:
-    """`edition` finishes the one run that fits both."""
+@pytest.mark.slow
+@pytest.mark.parametrize("queue", ["kept-shop", "pinned-shop"])
+async def test_releases_from_another_python_finish_their_runs(tmp_path: Path, queue: str) -> None:
     facts = unpack("0.9.0", tmp_path)
     ids = facts[queue]
     async with (
         upgraded(facts, tmp_path, "directory", raise_level=True) as (client, *_),
-        deployed(client, queue, "second", option) as ledger,
+        deployed(client, queue, "second", "--pin-releases") as ledger,
     ):
         await client.kv.put("shop/repaired", b"")
         await client.tasks.retry(ids["dies"])
         for name in "fits", "quote", "dropped":
             await client.tasks.signal(ids[name], "continue")
         assert {name: await result_of(client, task_id) for name, task_id in ids.items()} == {
-            "fits": ["fits by first", f"fits again by {edition}"],
+            "fits": ["fits by first", "fits again by first"],
             "quote": {"text": "child again by first"},
             "differs": ["first parent by first", "child again by first", "parent again by first"],
             "dropped": ["dropped by first", "dropped again by first"],

@@ -1,8 +1,8 @@
 """The steps of docs/operations/upgrading.md on real nodes and workers.
 
 In each stage, nodes or workers are replaced while steps are running under locks, in workspaces and
-on kept releases. Other runs wait for those locks, or for a hard budget. Each stage also starts new
-runs, so that both releases continue what the other has begun. The steps write a ledger."""
+on earlier releases. Other runs wait for those locks, or for a hard budget. Each stage also starts
+new runs, so that both releases continue what the other has begun. The steps write a ledger."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ TOKENS = 100  # of each response
 class KeptSite(Site):
     """A run is named after its task type and the stage that has started it."""
 
-    app, option = "upgraded_app.py", "--keep-releases"
+    app, option = "upgraded_app.py", "--pin-releases"
 
     def __init__(self, client: Client, folder: Path, stack: AsyncExitStack) -> None:
         super().__init__(client, folder, stack)

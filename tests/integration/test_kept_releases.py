@@ -1,4 +1,4 @@
-"""`--keep-releases` with real processes. Each deploy comes from a new directory, and the previous
+"""Pinned releases with real processes. Each deploy comes from a new directory, and the previous
 one is deleted."""
 
 import asyncio
@@ -76,7 +76,7 @@ if PROMPT == "first":
 
 
 async def main() -> None:
-    async with agent.serve(**{os.environ["OPTION"]: True}) as client:
+    async with agent.serve(pin_releases=True) as client:
         if PROMPT == "first":
             task = await reply.submit()
             while not (await client.tasks.get(task.task_id)).waits_for:
@@ -128,7 +128,7 @@ async def client():
 async def deployed(client, base, name, *options):
     env = environment(base, COORD_ENDPOINTS=",".join(client.endpoints))
     folder = write_app(base, name)
-    async with agent(folder, "run", "app.py", "--keep-releases", *options, env=env) as worker:
+    async with agent(folder, "run", "app.py", "--pin-releases", *options, env=env) as worker:
         yield worker
 
 
@@ -224,14 +224,8 @@ async def test_several_worker_processes_each_get_the_key(client, tmp_path):
     assert json.loads(task.result).items() >= {("lazy", "first"), ("key", "hidden")}
 
 
-@pytest.mark.parametrize(
-    "option",
-    [pytest.param("keep_releases", marks=[pytest.mark.long, pytest.mark.gate]), "pin_releases"],
-)
-def test_a_script_that_serves_on_the_embedded_store(tmp_path, option):
-    env = environment(
-        tmp_path, OPTION=option, COORD_DIR=str(tmp_path / "store"), COORD_ENDPOINTS=""
-    )
+def test_a_script_that_serves_on_the_embedded_store(tmp_path):
+    env = environment(tmp_path, COORD_DIR=str(tmp_path / "store"), COORD_ENDPOINTS="")
 
     def script(name, *arguments):
         command, folder = [sys.executable, "app.py", *arguments], write_app(tmp_path, name)

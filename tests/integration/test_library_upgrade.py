@@ -81,7 +81,7 @@ async def check(folder, env, *options):
 
 
 @pytest.fixture
-async def waiting(request, tmp_path):
+async def waiting(tmp_path):
     """A function that stops the cluster, a client, and two runs that wait on version 1."""
     async with AsyncExitStack() as running:
         node = await running.enter_async_context(local_node())
@@ -89,8 +89,7 @@ async def waiting(request, tmp_path):
         folder, env = deploy(client, tmp_path / "old", 1)
         kinds = "dumped", "whole"
         ids = [(await client.tasks.submit("default", b"", type=one)).task_id for one in kinds]
-        option = getattr(request, "param", "--pin-releases")
-        async with agent(folder, "run", "app.py", option, env=env):
+        async with agent(folder, "run", "app.py", "--pin-releases", env=env):
             for one in ids:
                 await reaches(client, one, lambda task: task.waits_for)
         yield running.aclose, client, ids
@@ -136,15 +135,11 @@ async def test_check_says_why_it_has_not_replayed_a_release(tmp_path, waiting):
     assert await client.kv.get("imported") is None
 
 
-@pytest.mark.parametrize(
-    ("waiting", "first"), [("--keep-releases", 0), ("--pin-releases", 2)], indirect=["waiting"]
-)
-async def test_a_release_checks_the_runs_that_do_not_fit_new_code(tmp_path, waiting, first):
-    """The first version stops one run: a kept release has another `__file__` in any case."""
+async def test_a_release_checks_the_runs_that_do_not_fit_new_code(tmp_path, waiting):
     _, client, ids = waiting
     options = "--move-from", (await client.tasks.get(ids[0])).release, "--output=json"
     edited = APP.replace("provider.VERSION", "0").replace("tokens=5", "tokens=6")
-    for version, parked in (first, 1), (3, 2):  # the release cannot import version 3
+    for version, parked in (2, 1), (3, 2):  # the release cannot import version 3
         done = await check(*deploy(client, tmp_path / str(version), version, edited), *options)
         report = json.loads(done.stdout)
         assert (done.returncode, report["parked"]) == (1, parked), report["causes"]

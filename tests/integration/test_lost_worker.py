@@ -227,7 +227,7 @@ async def test_a_workers_subprocesses_die_before_its_task_is_released(client, tm
 @pytest.mark.parametrize(
     "survivor", ["keeper", pytest.param("supervisor", marks=[pytest.mark.long, pytest.mark.gate])]
 )
-async def test_the_subprocesses_of_a_kept_release_die_too(
+async def test_the_subprocesses_of_an_earlier_release_die_too(
     client, tmp_path, monkeypatch, survivor
 ) -> None:
     def deploy(folder: Path, name: str, *options: str):
@@ -236,7 +236,7 @@ async def test_the_subprocesses_of_a_kept_release_die_too(
         source = LOCKING_HANDLERS.replace("    async with", start)
         source = source.replace("def build():", f"def build():\n    os.chdir({str(tmp_path)!r})")
         (folder / "handlers.py").write_text(f"import os\n{source}")
-        return worker(folder, client, "--keep-releases", *options)
+        return worker(folder, client, "--pin-releases", *options)
 
     monkeypatch.setenv("COORD_RELEASE_KEY", "a key for tests only")
     ids = await submit(client, "locked", max_lost_leases=1)

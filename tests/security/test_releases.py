@@ -11,10 +11,9 @@ from tests.support.secured import secured_node
 from tests.support.virtual_time import on_virtual_time
 
 
-@pytest.mark.parametrize("pins", [True, False])
 @on_virtual_time
-async def test_a_worker_sees_only_the_releases_of_its_namespace(pins):
-    own = release_of(Agent(), "red", pins=pins)
+async def test_a_worker_sees_only_the_releases_of_its_namespace():
+    own = release_of(Agent(), "red")
     name = own.archive.manifest.name
     async with secured_node() as node:
         tokens = {}

@@ -1,5 +1,8 @@
-"""Workers that keep releases on an in-memory cluster. Only the process of an earlier release is a
-stand-in: it runs the agent that was deployed as that release, in this process."""
+"""Workers that pin releases on an in-memory cluster. Only the process of an earlier release is a
+stand-in: it runs the agent that was deployed as that release, in this process.
+
+With `pins=False`, a worker leaves what one with `--keep-releases` did: a release of that format,
+and unpinned runs that name it. It runs every task with its own code."""
 
 import asyncio
 import json
@@ -10,7 +13,9 @@ from unittest import mock
 from agentnode.releases import runner
 from agentnode.releases.archive import KEPT_FORMAT, PINNED_FORMAT, Archive, Manifest, python_version
 from agentnode.releases.own import OwnRelease
+from agentnode.releases.store import Store
 from agentnode.runners.in_process import in_task
+from coord.client.deployment_types import PINS_LABEL
 from coord.client.diagnosis.releases import PREFIX
 from coord.core.invariants import check_state
 from coord.core.machine import Machine
@@ -20,7 +25,7 @@ from tests.support.core_rows import read_rows
 KEY = "a key for tests only"
 
 
-def release_of(agent, label, *, keys=(KEY,), entry="app", pins=False, **fields):
+def release_of(agent, label, *, keys=(KEY,), entry="app", pins=True, **fields):
     """Return a release whose name follows from `label`."""
     registry = agent.registry
     stated = {"python": python_version(), "packages": {}, "files": {}, "digest": label} | fields
@@ -42,11 +47,14 @@ class Keeper:
         return [one for one in self.processes if not one.has_ended]
 
     def work(self, agent, own, **options):
-        """Like `cluster.work`, with `--keep-releases` or `--pin-releases`."""
+        """Like `cluster.work`, with a release."""
         self.agents[own.archive.manifest.name] = agent
 
         def new_fleet(registry, config, *args, **more):
-            return _Fleet(self, own, registry, own.named_in(config), *args, **more)
+            config = own.named_in(config)
+            if not own.archive.manifest.is_pinned:
+                del config.labels[PINS_LABEL]
+            return _Fleet(self, own, registry, config, *args, **more)
 
         with mock.patch.object(self.cluster, "_new_fleet", new_fleet):
             return self.cluster.work(agent, **options)
@@ -68,6 +76,10 @@ class _Fleet(workers.Fleet):
 class _Worker(workers.Process):
     async def _work(self, client):
         own = replace(self._fleet.own)
+        if not own.archive.manifest.is_pinned:
+            await Store(client, own).save()
+            await super()._work(client)
+            return
         self._fleet.keeper._workers[id(own)] = self
         keeping = runner.ReleaseRunner(self._new_runner(client), own, client, kill_after_ms=0)
         self._worker = workers.Worker(self._exposed(client), keeping, self._config)
@@ -98,7 +110,7 @@ class _ReleaseProcess:
 
 
 class Site:
-    def __init__(self, cluster, *, pins=False):
+    def __init__(self, cluster, *, pins=True):
         self.pins = pins
         self.cluster, self.client, self.keeper = cluster, cluster.client, Keeper(cluster)
         self.workers, self.deploys = None, 0

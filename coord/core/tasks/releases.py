@@ -10,7 +10,8 @@ then *behind*: such workers run it with the code of its release, until it next w
 retried. Its children are *bound* to that release: their arguments may mean something else to newer
 code, which no replay can detect, so workers return them after every wait too. A restart or an
 operator's decision ends that. Scheduling is not involved, and the cluster never reads the
-source. `coord.core.tasks.pinning` has the rules for workers that pin releases."""
+source. Only a worker of 0.9.0 with `--keep-releases` follows these rules.
+`coord.core.tasks.pinning` has those for workers that pin releases."""
 
 from __future__ import annotations
 

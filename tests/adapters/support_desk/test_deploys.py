@@ -124,7 +124,7 @@ def environment(client):
 )
 async def test_deploys_park_nothing(client, links, tmp_path, deploys, waiting):
     """Each release gets its share of the conversations, and they all wait until the end. The last
-    deploy has a fix inside the step that pays."""
+    deploy edits the step that pays, which none of them may notice."""
     site = Customers(client, None, 0, links)
     orders = iter([30, 40, 210, *range(220, 100_000, 10)])
     env = environment(client)
@@ -133,7 +133,7 @@ async def test_deploys_park_nothing(client, links, tmp_path, deploys, waiting):
     async def start(stack, source):
         (folder := tmp_path / f"deploy-{len(started)}").mkdir()
         (folder / "desk.py").write_text(source, "utf-8")
-        options = "--keep-releases", "--slots", "20"
+        options = "--pin-releases", "--slots", "20"
         command = agent(tmp_path, "run", str(folder / "desk.py"), *options, env=env)
         worker = await stack.enter_async_context(command)
         started.append((worker, folder))
@@ -165,7 +165,7 @@ async def test_deploys_park_nothing(client, links, tmp_path, deploys, waiting):
                 source = edited(source, number, edit)
             if len(deploys) > 1:  # customers also arrive while both workers run
                 await start(stack, source)
-            latest = await gather(waiting // len(deploys))
+            await gather(waiting // len(deploys))
             if len(deploys) == 1:
                 await start(stack, source)
             await replace_older_workers()
@@ -186,9 +186,9 @@ async def test_deploys_park_nothing(client, links, tmp_path, deploys, waiting):
     for one in asked:
         assert one.answers[0].endswith(one.approved or "The refund was not approved.")
     keys = {int(one.value): str(one.key) for one in await client.kv.get_prefix(shop.PAYMENTS)}
-    fitting = [one for one in latest if one.approved and shop.price_of(one.order) > 100]
-    assert fitting
-    assert all(f"fix{len(deploys)}-" in keys[one.order] for one in fitting)
+    earlier = [one for one in asked[: -waiting // len(deploys)] or asked if one.approved]
+    assert earlier
+    assert not any(f"fix{len(deploys)}-" in keys[one.order] for one in earlier)
 
 
 # Added to the desk. Each value is produced before the approval, and interpreted after it.

@@ -54,6 +54,12 @@ def invoke(*arguments: str, env: dict[str, str] | None = None) -> Result:
     return CliRunner().invoke(cli.app, list(arguments), env=env)
 
 
+def test_keep_releases_fails_and_names_its_replacement() -> None:
+    result = invoke("run", "app.py", "--keep-releases")
+    assert result.exit_code == 2
+    assert "Replace it with --pin-releases" in result.output
+
+
 def test_exec_warns_of_options_that_the_command_does_not_get(served: list[Any]) -> None:
     assert "takes --name for itself" in invoke("exec", "--queues=q", "cat", "--name", "x").output
     assert "warning" not in invoke("exec", "--queues=q", "--", "cat", "--name", "x").output

@@ -175,10 +175,8 @@ class StrictParking(Parking):
         self._prefer_lost_lock()
         if (change := self.change) and (note := self.note_of()):
             key = f"{PARKED_KEY}{self._run.held.claim.fencing_token}"
-            claim = self._run.held.claim  # with a usable release, the run does not park yet
-            is_final = claim.is_behind and change.cause is ReturnCause.LOST_LOCK
-            is_final = is_final or bool(claim.release_problem) or not claim.release
-            if note != self.gate.past.parked and is_final:
+            # On a release that is only on trial, the run does not park.
+            if note != self.gate.past.parked and not self._run.held.claim.release:
                 await self._write(JournalWrite(JournalState.STEP, key, json.dumps(note).encode()))
             return Unhandled(bounded(change.reason), cause=change.cause)
         if (record := self._stalled) is None:

@@ -92,14 +92,12 @@ def site(cluster, capsys):
         yield found
 
 
-@pytest.mark.parametrize(
-    ("first", "second", "payer"), [(True, True, "a"), (False, True, "a"), (False, False, "b")]
-)
-async def test_a_run_that_fits_new_code_stays_only_with_pinning(site, first, second, payer):
-    old = await site.deploy(shop("a"), pins=first)
+@pytest.mark.parametrize("pins", [True, False], ids=["pinned", "kept"])
+async def test_a_run_that_fits_new_code_stays_on_its_release(site, pins):
+    old = await site.deploy(shop("a"), pins=pins)
     task = await site.start()
-    await site.deploy(shop("b"), pins=second)
-    assert await site.go(task) == ["a", payer]
+    await site.deploy(shop("b"))
+    assert await site.go(task) == ["a", "a"]
     assert await site.go(await site.start()) == ["b", "b"]
     await site.wait(25)
     assert old not in await site.stored()
@@ -346,11 +344,10 @@ async def test_rotation_encrypts_a_release_again(site):
     assert await site.outcome(task) == ["a", "a"]
 
 
-@pytest.mark.parametrize("pins", [True, False])
 @pytest.mark.parametrize("key", [KEY, "a key that the old worker lacks"])
-async def test_an_old_worker_never_runs_a_new_parents_child(site, pins, key):
-    await site.deploy(shop("a"), pins=pins)
-    own = release_of(agent := shop("b"), "b", pins=pins, keys=[key])
+async def test_an_old_worker_never_runs_a_new_parents_child(site, key):
+    await site.deploy(shop("a"))
+    own = release_of(agent := shop("b"), "b", keys=[key])
     site.keeper.work(agent, own, slots=1, labels={"new": "yes"})
     tasks = [await site.start("parent", requires=["new=yes"]) for _ in range(4)]
     assert await site.go(*tasks, seconds=120) == ["b"] * 5

@@ -1,4 +1,4 @@
-"""Which code continues a run after a deploy with `--keep-releases`."""
+"""How a worker continues the runs of earlier releases, also those from `--keep-releases`."""
 
 import asyncio
 
@@ -51,8 +51,9 @@ def site(cluster):
         yield found
 
 
-async def test_a_run_that_does_not_fit_continues_on_its_release_without_being_parked(site):
-    old = await site.deploy(shop("brief"))
+@pytest.mark.parametrize("pins", [True, False], ids=["pinned", "kept"])
+async def test_a_run_that_does_not_fit_continues_on_its_release_without_being_parked(site, pins):
+    old = await site.deploy(shop("brief"), pins=pins)
     task = await site.start()
     await site.deploy(new := shop("warm"))
     assert await verdicts(site.client, new) == {"behind": 1}
@@ -68,36 +69,6 @@ async def test_a_run_that_does_not_fit_continues_on_its_release_without_being_pa
     await site.wait(25)
     assert not site.keeper.running
     assert old not in await site.stored()
-
-
-async def test_a_run_that_fits_gets_the_new_code_and_its_release(site):
-    async def wait_again(ctx):
-        await ctx.wait("go")
-
-    await site.deploy(shop("brief"))
-    task = await site.start()
-    second = await site.deploy(shop("brief", then=wait_again))
-    assert await site.go(task) == "SUSPENDED"
-    assert (await site.client.tasks.get(task)).release == second
-    assert not site.keeper.processes
-
-
-async def test_a_run_that_stayed_behind_returns_to_new_code_that_fits(site):
-    async def wait_again(ctx):
-        await ctx.wait("go")
-
-    async def fixed(ctx):
-        await ctx.wait("go")
-        await ctx.step(note, "fixed")
-
-    old = await site.deploy(shop("brief", then=wait_again))
-    task = await site.start()
-    await site.deploy(shop("warm", then=wait_again))
-    assert await site.go(task) == "SUSPENDED"
-    assert (await site.client.tasks.get(task)).release == old
-    await site.deploy(shop("brief", then=fixed))
-    assert await site.go(task) == "sent brief"
-    assert ledger == ["brief", "fixed", "sent brief"]
 
 
 async def test_a_renamed_task_continues_but_a_submitter_cannot_name_a_release(site):
@@ -137,9 +108,9 @@ def family(unit, *, child="pay", pause_ms=0):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("child", ["pay", "renamed"])
-async def test_later_children_get_the_code_of_their_parent(site, child):
-    await site.deploy(family("cents"))
+@pytest.mark.parametrize(("child", "pins"), [("pay", False), ("renamed", False), ("renamed", True)])
+async def test_later_children_get_the_code_of_their_parent(site, child, pins):
+    await site.deploy(family("cents"), pins=pins)
     task = await site.start()
     await site.deploy(family("euros", child=child), slots=1)
     assert await site.go(task) == ["500 cents", "500 cents"]
@@ -155,20 +126,6 @@ async def test_later_children_keep_that_code_after_they_have_waited(site):
     assert await verdicts(site.client, new) == {"behind": 2}
     await site.wait(130)
     assert await site.outcome(task) == ["500 cents", "500 cents"]
-
-
-async def test_a_later_child_is_parked_if_its_release_is_retired(site):
-    old = await site.deploy(family("cents", pause_ms=20_000))
-    task = await site.start()
-    await site.deploy(family("euros", pause_ms=20_000))
-    await site.go(task)
-    [child] = {one.task_id for one in (await site.client.tasks.search(release=old)).tasks} - {task}
-    await site.client.deployments.retire(old)
-    await site.wait(20)
-    assert "may misread its arguments" in await site.outcome(child)
-    await site.client.tasks.resolve(child, keep=True)
-    await site.wait()
-    assert await site.outcome(child) == "500 euros"
 
 
 async def test_renamed_children_get_that_code_while_old_workers_are_draining(site):
@@ -265,8 +222,9 @@ async def test_a_run_keeps_its_lock_on_the_way_to_its_release(site):
         return agent
 
     await site.deploy(locking("brief"))
-    holder, waiter = await site.start(), await site.start()
+    holder = await site.start()
     await site.deploy(locking("warm"))
+    waiter = await site.start()
     assert await site.go(holder, waiter) == "sent warm"
     assert ledger == ["brief", "sent brief", "warm", "sent warm"]
 
@@ -301,7 +259,7 @@ async def test_a_changed_setting_parks_the_run_until_it_is_restored(site):
     task = await site.start()
     settings["tone"] = "!"
     await site.deploy(new := shop("warm"), workers=3)
-    assert "does not fit it either, so a setting" in await site.go(task)
+    assert "Restore any library or setting" in await site.go(task)
     revision = (await site.client.tasks.get(task)).mod_revision
     await site.wait(120)
     assert (await site.client.tasks.get(task)).mod_revision == revision
@@ -310,13 +268,13 @@ async def test_a_changed_setting_parks_the_run_until_it_is_restored(site):
     assert await site.outcome(task) == "sent brief"
 
 
-async def test_a_retired_release_parks_its_runs_for_an_operator_to_resolve(site):
-    old = await site.deploy(shop("brief"))
+async def test_a_retired_kept_release_parks_its_runs_for_an_operator_to_resolve(site):
+    old = await site.deploy(shop("brief"), pins=False)
     task = await site.start()
     await site.deploy(new := shop("warm"))
     await site.client.deployments.retire(old)
     assert await verdicts(site.client, new) == {"parked": 1}
-    assert f"release {old} cannot continue it: an operator has retired it" in await site.go(task)
+    assert "the replay differs" in await site.go(task)
     assert not site.keeper.processes
     await site.client.tasks.resolve(task, keep=True)
     await site.wait()
@@ -370,8 +328,8 @@ async def test_a_rollback_restores_a_release_that_is_deleted_while_it_starts(sit
     assert await site.stored() == {own.archive.manifest.name}
 
 
-async def test_an_old_key_can_be_dropped_once_workers_have_had_both(site):
-    await site.deploy(shop("brief"))
+async def test_a_kept_release_is_signed_again_when_the_key_is_rotated(site):
+    await site.deploy(shop("brief"), pins=False)
     task = await site.start()
     await site.deploy(shop("warm"), keys=["the next key", KEY])
     await site.deploy(shop("kind"), keys=["the next key"])
@@ -385,20 +343,6 @@ async def test_another_application_on_the_queue_is_left_alone(site):
     assert await site.go(task, seconds=60) == "READY"
     await site.deploy(shop("new billing", name="bill"), entry="billing")
     assert await site.outcome(task) == "sent billing"
-
-
-async def test_a_worker_without_the_option_parks_a_run_only_until_one_with_it_comes(site):
-    await site.deploy(shop("brief"))
-    task, continued = await site.start(), await site.start()
-    await site.workers.stop()
-    async with site.cluster.work(shop("brief", then=lambda ctx: ctx.wait("go"))):
-        await site.go(continued)
-    assert (await site.client.tasks.get(continued)).release == ""
-    site.cluster.work(shop("warm"))
-    assert "the replay differs" in await site.go(task)
-    await site.deploy(shop("warm"))
-    assert await site.outcome(task) == "sent brief"
-    assert "the replay differs" in await site.go(continued)
 
 
 async def test_a_holder_cannot_send_a_task_without_a_release_behind(site):
@@ -423,7 +367,7 @@ async def test_a_crash_on_the_release_returns_there(site):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("count", [6, pytest.param(50, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [MAX_PROCESSES + 2, pytest.param(50, marks=pytest.mark.long)])
 async def test_many_releases_take_turns_in_a_few_processes(site, count):
     peaks = []
 
@@ -486,25 +430,12 @@ async def test_a_lost_lock_is_reported_in_place_of_a_difference_inside_its_block
 
     await run(f"coord task resolve {task} --rerun --yes")
     await site.wait()
-    assert await site.go(task) == "sent warm"
-    assert ledger == ["clone", "warm", "sent warm"]
-
-
-async def test_a_rerun_on_an_earlier_release_repeats_only_the_block_of_its_lost_lock(site):
-    await site.deploy(locking("brief"))
-    task = await locked_out(site)
-    await site.deploy(locking("brief", before="think"))
-    await site.client.tasks.retry(task)
-    assert "journal: the run no longer holds lock 'repo'" in await site.go(task)
-
-    await Shell(site.client.endpoints).run(f"coord task resolve {task} --rerun --yes")
-    await site.wait()
     assert await site.go(task) == "sent brief"
     assert ledger == ["clone", "brief", "sent brief"]
 
 
 async def test_a_check_does_not_promise_a_release_to_a_run_without_its_lock(site):
-    await site.deploy(locking("brief"))
+    await site.deploy(locking("brief"), pins=False)
     task = await locked_out(site)
     await site.workers.stop()
     await site.client.tasks.retry(task)

@@ -1,6 +1,7 @@
 """What goes into a release."""
 
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -55,7 +56,7 @@ LEFT_OUT = [
 def release_in(monkeypatch):
     """Return a function that writes an application into a folder, and returns its release."""
 
-    def release(folder, files=KEPT, *, pins=False, prepare=lambda: None):
+    def release(folder, files=KEPT, *, prepare=lambda: None):
         for name, text in (dict.fromkeys(LEFT_OUT, "private") | files).items():
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_text(text)
@@ -71,7 +72,7 @@ def release_in(monkeypatch):
             loaded = {"kept_app": sys.modules.pop("kept_app"), "pytest": pytest}
             with monkeypatch.context() as inner:
                 inner.setattr("agentnode.releases.source.sys", _System(loaded))
-                return own_release(registry, ["default"], "kept_app.py", pins=pins)
+                return own_release(registry, ["default"], "kept_app.py")
 
     return release
 
@@ -85,10 +86,10 @@ class _System:
         self.modules = modules
 
 
-def test_it_has_the_source_and_the_prompts_and_nothing_else(release_in, tmp_path):
+def test_it_has_the_source_the_prompts_and_the_versions_of_libraries(release_in, tmp_path):
     own = release_in(tmp_path / "one")
     manifest = own.archive.manifest
-    assert manifest.files.keys() == KEPT.keys()
+    assert manifest.files.keys() >= KEPT.keys()
     assert manifest.packages == {"pytest": pytest.__version__}
     assert "kept_shop/prices.py" in own.listing()
     stored = own.archive.signed("key")
@@ -96,10 +97,14 @@ def test_it_has_the_source_and_the_prompts_and_nothing_else(release_in, tmp_path
     assert {name: (tmp_path / "out" / name).read_text() for name in KEPT} == KEPT
 
 
-def test_its_name_follows_from_its_content_alone(release_in, tmp_path):
-    first = release_in(tmp_path / "one").archive
-    assert release_in(tmp_path / "two").archive == first
-    edited = release_in(tmp_path / "three", KEPT | {"prompts/reply.md": "Be kind.."})
+def test_its_name_follows_from_its_content(release_in, tmp_path):
+    def deploy(files):
+        shutil.rmtree(tmp_path / "app", ignore_errors=True)
+        return release_in(tmp_path / "app", files)
+
+    first = deploy(KEPT).archive
+    assert deploy(KEPT).archive == first
+    edited = deploy(KEPT | {"prompts/reply.md": "Be kind.."})
     assert edited.archive.manifest.name != first.manifest.name
 
 
@@ -171,9 +176,7 @@ def test_a_pinned_release_has_the_project_without_secrets_and_data(release_in, t
             subprocess.run("git init -q && git add .", shell=True, check=True)
         Path("untracked.txt").touch()
 
-    own = release_in(
-        tmp_path / "app", KEPT | PROJECT | PRIVATE | IGNORES, pins=True, prepare=prepare
-    )
+    own = release_in(tmp_path / "app", KEPT | PROJECT | PRIVATE | IGNORES, prepare=prepare)
     files = own.archive.manifest.files.keys()
     assert files >= {*KEPT, *PROJECT, "unused.py", "wide.txt"}
     private = {".env", "prod.env", "credentials.json", "shop.db", "prompts/link.txt", *PRIVATE}
@@ -199,20 +202,18 @@ def test_a_pinned_release_has_the_project_without_secrets_and_data(release_in, t
     ],
 )
 def test_a_dockerignore_has_dockers_rules(release_in, tmp_path, lines, kept):
-    own = release_in(tmp_path, KEPT | PROJECT | {".dockerignore": lines}, pins=True)
+    own = release_in(tmp_path, KEPT | PROJECT | {".dockerignore": lines})
     assert own.archive.manifest.files.keys() & PROJECT.keys() == kept
 
 
-@pytest.mark.parametrize("pins", [True, False])
-def test_libraries_in_the_applications_folder_stay_out(release_in, tmp_path, pins):
+def test_libraries_in_the_applications_folder_stay_out(release_in, tmp_path):
     installed = {"lib-1.dist-info/RECORD": "kept_rules.py,,"}
-    files = release_in(tmp_path, KEPT | installed, pins=pins).archive.manifest.files
+    files = release_in(tmp_path, KEPT | installed).archive.manifest.files
     assert KEPT.keys() - files.keys() == {"kept_rules.py"}
 
 
-@pytest.mark.parametrize("pins", [True, False])
-def test_a_byte_order_mark_is_no_part_of_a_key(release_in, tmp_path, pins):
-    own = release_in(tmp_path, pins=pins).archive
+def test_a_byte_order_mark_is_no_part_of_a_key(release_in, tmp_path):
+    own = release_in(tmp_path).archive
     for signing, reading in ("\ufeffkey", "key"), ("key", "\ufeffkey"):
         assert archive.verified(own.signed(signing), own.manifest.name, [reading]) == own
 
@@ -222,8 +223,10 @@ def test_the_git_commit_is_known_but_is_not_part_of_the_name(release_in, tmp_pat
         git(folder, "add", ".")
         git(folder, "commit", "-m", "Add the application")
 
-    untracked = release_in(new_repository(tmp_path / "untracked"))
-    tracked = release_in(folder := new_repository(tmp_path / "tracked"), prepare=commit)
+    folder = tmp_path / "app"
+    untracked = release_in(new_repository(folder))
+    shutil.rmtree(folder)
+    tracked = release_in(new_repository(folder), prepare=commit)
     assert untracked.commit == ""
     assert tracked.commit == (folder / ".git/refs/heads/main").read_text().strip()
     assert tracked.archive.manifest.name == untracked.archive.manifest.name
@@ -247,13 +250,13 @@ def test_another_users_checkout_has_the_same_release(release_in, tmp_path, monke
     monkeypatch.setenv("GIT_CONFIG_NOSYSTEM", "1")
     monkeypatch.setenv("GIT_INDEX_FILE", str(tmp_path / "index-of-a-hook"))
     folder = tmp_path / "app"
-    files = release_in(folder, pins=True, prepare=prepare).archive.manifest.files
+    files = release_in(folder, prepare=prepare).archive.manifest.files
     assert files.keys() & {"library/terms.pdf", "customers.csv"} == {"library/terms.pdf"}
     assert not (tmp_path / "monitored").exists()
 
 
 def test_a_checkout_that_git_cannot_read_is_reported(release_in, tmp_path):
     with capture_logs() as logs:
-        own = release_in(tmp_path, KEPT | {".git": "gitdir: ../not-mounted"}, pins=True)
+        own = release_in(tmp_path, KEPT | {".git": "gitdir: ../not-mounted"})
     assert "prompts/reply.md" in own.archive.manifest.files
     assert "git cannot list the checkout's files" in str(logs)
