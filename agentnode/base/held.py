@@ -67,6 +67,13 @@ class CancelReason(StrEnum):
     STOPPED = "its workflow is being stopped"
 
 
+class SourceCheck(StrEnum):
+    """Which runs an edit of their source parks: see `agentnode.replay.strict.edits`."""
+
+    MARKED_RUNS = "marked"  # those that a worker with ALL_RUNS has run
+    ALL_RUNS = "all"
+
+
 @dataclass(frozen=True, slots=True)
 class Report:
     """A report that a handler has left for the next heartbeat. `mark` is the number of the last
@@ -92,6 +99,7 @@ class HeldTask:
     requests_in_flight = 0  # to the cluster, which the SDK repeats through an outage
     is_paused = False  # the task or an ancestor is, so no new step may start
     on_pause: Callable[[], None] | None = None  # called when `is_paused` has changed
+    source_check: SourceCheck | None = None
 
     def __init__(self, claim: ClaimedTask, *, lease_start: float) -> None:
         self.claim = claim

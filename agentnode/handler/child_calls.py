@@ -23,7 +23,7 @@ from agentnode.base.logs import get_logger
 from agentnode.base.quota import when_room
 from agentnode.base.services import confirm
 from agentnode.errors import InsideStepError, PermanentError, WaitTimeoutError
-from agentnode.handler.child_kinds import FAILURES, ChildKind, retained
+from agentnode.handler.child_kinds import FAILURES, ChildKind, ChildTask, retained
 from agentnode.handler.results import parts_of
 from agentnode.replay.calls import chat, signals
 from agentnode.replay.calls.coroutines import DurableCall
@@ -207,7 +207,9 @@ class ChildCall(Generic[R]):
     async def _step(self, what: str, act: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
         on_loop = self._on_loop
         function = act if on_loop is None else lambda: on_loop(act())
-        call = Call(Kind.STEP, self._key(what), True, Any, function, internal=True)
+        kind = self.kind
+        child = kind.run_here if what == "outcome" and isinstance(kind, ChildTask) else None
+        call = Call(Kind.STEP, self._key(what), True, Any, function, internal=True, child=child)
         return await self._observe(call, self._run.origin())
 
     async def _observe(self, call: Call, origin: Origin) -> Any:

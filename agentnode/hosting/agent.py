@@ -136,7 +136,7 @@ class Agent(_RegistryHolder):
         drain_timeout_ms: Duration | None = None,
         connect_timeout_ms: Duration | None = None,
         keep_releases: Literal[False] = False,
-        pin_releases: bool = False,
+        pin_releases: bool | None = None,
         stop_timeout_ms: Duration | None = None,
     ) -> AbstractAsyncContextManager[Client]:
         """Run a worker on this event loop for the duration of a block: `async with agent.serve() as
@@ -147,9 +147,13 @@ class Agent(_RegistryHolder):
         if a configured cluster is down.
 
         The options are those of `agentnode run`. `slots` defaults to 100, or to 8 if all handlers
-        run in threads. The drain and connect timeouts default to 5 seconds. `pin_releases`
-        raises LoadError if the application cannot be stored; see docs/guides/deploying.md.
-        `keep_releases` accepts only its default.
+        run in threads. The drain and connect timeouts default to 5 seconds.
+
+        Unless `pin_releases` is given, a run is parked if the source of its handler or of a
+        recorded step has changed. With True, runs finish on the code that they began with, and
+        LoadError is raised if the application cannot be stored. With False, edited code continues
+        the runs whose calls still match. See docs/guides/run-and-serve.md. `keep_releases` accepts
+        only its default.
         """
         if keep_releases:
             raise ValueError(

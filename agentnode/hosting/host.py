@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 
 from agentnode.base.work.threads import LimitedExecutor
 from agentnode.config import WorkerConfig
+from agentnode.handler.cells import ipython_shell
 from agentnode.handler.parenthood import in_handler
 from agentnode.handler.registry import Registry
 from agentnode.hosting.clusters import chosen_cluster, is_test_cluster
@@ -54,7 +55,9 @@ class Host:
         self._store: Path | None = None  # the embedded store that was used last
 
     @asynccontextmanager
-    async def serve(self, options: Mapping[str, Any], *, pins: bool) -> AsyncIterator[Client]:
+    async def serve(
+        self, options: Mapping[str, Any], *, pins: bool | None
+    ) -> AsyncIterator[Client]:
         """See `Agent.serve`. `options` are fields of `WorkerConfig`, where None is the default."""
         _refuse_during_import("serve")
         async with self._serving(options, is_server=True, pins=pins) as server:
@@ -90,7 +93,7 @@ class Host:
 
     @asynccontextmanager
     async def _serving(
-        self, options: Mapping[str, Any], *, is_server: bool, pins: bool = False
+        self, options: Mapping[str, Any], *, is_server: bool, pins: bool | None = False
     ) -> AsyncIterator[_Serving]:
         registry, connections = self._registry, self._connections
         config, connected = self._config(registry, options), connections.connected()
@@ -122,7 +125,13 @@ class Host:
             def start(latest: Registry) -> AbstractAsyncContextManager[Started]:
                 own, is_auto = self._config(latest, options), options.get("slots") == "auto"
                 return working(
-                    latest, own, cluster, is_server=is_server, auto_slots=is_auto, release=release
+                    latest,
+                    own,
+                    cluster,
+                    is_server=is_server,
+                    auto_slots=is_auto,
+                    release=release,
+                    parks_edits=pins is None and not (latest.version or ipython_shell()),
                 )
 
             endpoints, origin = cluster.target

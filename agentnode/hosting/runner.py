@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
-from agentnode.base.held import HeldTask
+from agentnode.base.held import HeldTask, SourceCheck
 from agentnode.base.outcome import Failed, Outcome, Stopped, Unhandled
 from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
@@ -33,14 +33,17 @@ _NOT_IMPORTABLE: Final = Failed(
 class HostedRunner(IsolatingRunner):
     """See the module."""
 
-    def __init__(self, registry: Registry) -> None:
+    def __init__(self, registry: Registry, *, parks_edits: bool = False) -> None:
         super().__init__(registry, _reference_to(registry), os.getcwd())
+        self._parks_edits = parks_edits
         self._max_computing = max(2, usable_cpus())
         self._computing: set[HeldTask] = set()
         self._changed = asyncio.Event()
         self.attempts: dict[HeldTask, EffectTracker] = {}
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
+        if self._parks_edits:
+            held.source_check = SourceCheck.ALL_RUNS
         journal = self.attempts[held] = EffectTracker(services.journal)
         try:
             return await self._run(held, replace(services, journal=journal))

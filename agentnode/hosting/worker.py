@@ -24,6 +24,7 @@ from agentnode.hosting.racing import unless_failed
 from agentnode.hosting.runner import HostedRunner
 from agentnode.releases.own import OwnRelease
 from agentnode.releases.runner import worker_for
+from agentnode.replay.strict.edits import remember_application
 from agentnode.runners.forks import default_signals_in_forks
 from agentnode.runners.sentinels import sentinels
 from agentnode.worker.load.monitor import LoadMonitor
@@ -54,6 +55,7 @@ async def working(
     is_server: bool,
     auto_slots: bool,
     release: OwnRelease | None = None,
+    parks_edits: bool = False,
 ) -> AsyncIterator[Started]:
     """Start a worker, and yield it once it is ready. At the end of the block, running
     handlers get time to finish, unless the block was interrupted."""
@@ -79,9 +81,12 @@ async def working(
         queues=config.queues,
         slots=0 if auto_slots else config.slots,  # load reports carry automatic slots
     )
+    if parks_edits:
+        await asyncio.to_thread(remember_application, [one.function for one in registry])
+    runner = HostedRunner(registry, parks_edits=parks_edits)
     allow_many_files()
     with logging_quietly(), default_signals_in_forks(), sentinels():
-        async with client, aclosing(HostedRunner(registry)) as runner, AsyncExitStack() as stack:
+        async with client, aclosing(runner), AsyncExitStack() as stack:
             await _connect(client, config)
             if not cluster.is_embedded:
                 await take_over(client, config.queues)

@@ -16,8 +16,13 @@ Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 def definition_of(function: FunctionType) -> Definition | None:
     """Return a function's syntax tree, or None if its source is not available."""
+    lines = linecache.getlines(function.__code__.co_filename, function.__globals__)
+    return definition_in("".join(lines), function)
+
+
+def definition_in(source: str, function: FunctionType) -> Definition | None:
+    """Return a function's syntax tree, given the text of its file."""
     code = function.__code__
-    source = "".join(linecache.getlines(code.co_filename, function.__globals__))
     return _definitions(source).get((code.co_name, code.co_firstlineno))
 
 

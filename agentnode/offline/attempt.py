@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from agentnode.base.held import CancelReason, HeldTask
+from agentnode.base.held import CancelReason, HeldTask, SourceCheck
 from agentnode.base.outcome import Failed, Outcome, Stopped, Unhandled
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite
 from agentnode.base.services import ContextServices
@@ -91,6 +91,7 @@ async def attempt(
 ) -> Attempt:
     """Replay a run. See `DryRun` for `previews`. Raises RecordingError for a damaged journal."""
     held = HeldTask(recording.claim._replace(lease_ttl_ms=_EVER_MS), lease_start=clock.now_s())
+    held.source_check = SourceCheck.MARKED_RUNS if previews else None
     services = local_services(asyncio.get_running_loop(), lambda: client or _closed_client())
     services = replace(services, journal=_Journal(), warnings=_NoWarnings())
     # The run's background work inherits this context, and tolerates that its writes are refused.

@@ -14,7 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from agentnode.base.held import HeldTask
+from agentnode.base.held import HeldTask, SourceCheck
 from agentnode.base.logs import get_logger
 from agentnode.base.outcome import Failed, Outcome, Stopped, Unhandled
 from agentnode.base.ports import CoordError, is_worth_repeating
@@ -105,6 +105,7 @@ class ReleaseRunner:
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
         claim = held.claim
+        held.source_check = SourceCheck.MARKED_RUNS  # pinning comes too late for those
         if claim.is_behind:
             try:
                 try:

@@ -22,7 +22,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from agentnode.base import identity, logs
-from agentnode.base.held import CancelReason, HeldTask, Loss
+from agentnode.base.held import CancelReason, HeldTask, Loss, SourceCheck
 from agentnode.base.lending import Lender
 from agentnode.base.outcome import Done, Failed, Outcome, describe, give_up_locks
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite, NewToken
@@ -306,6 +306,8 @@ def _held_task(message: dict[str, Any], leases: LeaseFeed) -> HeldTask:
     held = HeldTask(claim, lease_start=asyncio.get_running_loop().time())
     held.arrived_s = message["arrived_s"]
     held.activity.limit_s = message["stop_limit_s"]
+    if check := message.get("source_check"):
+        held.source_check = SourceCheck(check)
     held.catch_up = leases.drain
     leases.update(held)
     return held

@@ -133,8 +133,14 @@ class _Apart:
         news = asyncio.ensure_future(self._tell_news())
         self._process.add(self)
         try:
-            limit_s = self.held.activity.limit_s
-            self._say({"claim": claim, "arrived_s": self.held.arrived_s, "stop_limit_s": limit_s})
+            self._say(
+                {
+                    "claim": claim,
+                    "arrived_s": self.held.arrived_s,
+                    "stop_limit_s": self.held.activity.limit_s,
+                    "source_check": self.held.source_check,
+                }
+            )
             self.held.on_end_by(self._tell_end)
             self.held.on_pause = lambda: self._say({"paused": self.held.is_paused})
             if self.held.is_paused:

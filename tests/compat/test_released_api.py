@@ -21,10 +21,12 @@ from tests.compat import api_tool
 from tests.compat.api_tool import Record
 from tests.support.old_build import LAST_RELEASE
 
-# Every run is strict. The manual has never shown a `Handler`'s attributes.
+# Every run is strict, and `serve` parks edited runs.
+# The manual has never shown a `Handler`'s attributes.
 INTENDED = [
     "agentnode.handler.registry:Handler: attributes lack strict",
     "agentnode.hosting.agent:Agent: the default of strict was False, is True",
+    "agentnode.hosting.agent:Agent.serve: the default of pin_releases was False, is None",
 ]
 
 

@@ -82,6 +82,7 @@ class Call(NamedTuple):
     node: str = ""  # see `agentnode.replay.strict.nodes`
     retry: Any = None  # the policy of a step inside `ctx.retrying`
     repeatable: bool = False  # of an effect
+    child: Any = None  # of the step that reads a child task's outcome: what runs that task
 
     @property
     def span_name(self) -> str:

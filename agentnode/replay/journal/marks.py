@@ -59,7 +59,8 @@ class Marks(NamedTuple):
     order: str = ""  # its number among concurrent calls, which may finish in any order
     scope: str = ""  # stands for the enclosing step
     checkpoint: str = ""  # stands for the checkpoint at its start
-    # Of the steps without a key, only the first after a deploy has the next two.
+    # Of the steps without a key, only the first after a deploy has the next two. For their meaning
+    # in a strict journal, see `agentnode.replay.strict.edits`.
     source: str = ""  # stands for the handler's file
     code: str = ""  # stands for the handler's bytecode
     flags: str = ""

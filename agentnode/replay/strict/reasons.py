@@ -52,6 +52,7 @@ class Change(NamedTuple):
     is_about_order: bool = False
     cause: ReturnCause = ReturnCause.CHANGED_CODE
     differs_from: int = 0  # see `RunChange`
+    edits: tuple[str, ...] = ()  # of the source, which a decision accepts: see `strict.edits`
 
 
 def change_of(run: Run, difference: Difference, *, is_retry: bool) -> Change:
@@ -164,6 +165,8 @@ def note_of(change: Change, past: Past, run: Run) -> dict[str, Any]:
     """Return the content of the note."""
     note: dict[str, Any] = {"reason": change.reason, "pairs": [], "later": [], "source": run.source}
     note |= {"cause": str(change.cause), "differs_from": change.differs_from}
+    if change.edits:
+        note["edits"] = [*change.edits]
     if (first := change.first) is None:
         return note | _NO_RERUN
     start = first.number or first.position

@@ -9,7 +9,8 @@ Keys have the form that `journal/slots.py` describes. A strict run fills the hin
     state     the digest of an effect's data, since its key has none, or that of a step's node
     cleanup   `ANSWER` if the call answers a failure, or `LATE` if the handler has returned
 
-The marks name the enclosing step. An entry under a plain key has all this in its `marks` field."""
+The marks name the enclosing step, and may identify the source (`agentnode.replay.strict.edits`).
+An entry under a plain key has all this in its `marks` field."""
 
 from __future__ import annotations
 
@@ -130,6 +131,7 @@ class Past:
         self.notes = Notes()
         self.parked: dict[str, Any] | None = None  # the note that awaits an operator
         self.kept_reasons: set[str] = set()
+        self.kept_edits: set[str] = set()
         self.stalls: Counter[str] = Counter()
         self.stalled_in: str | None = None  # a scope, while `explain` reports a stall there
         self.effects: dict[str, tuple[JournalEntry, Hints]] = {}  # by key
@@ -206,7 +208,10 @@ class Past:
         """See `parking.note_of`. The client writes the note for a retry from a step."""
         notes = self.notes
         self.stalls.clear()
-        if json.loads(decision.outcome) == "keep":
+        is_kept = json.loads(decision.outcome) == "keep"
+        if is_kept or note.get("drop"):
+            self.kept_edits.update(note.get("edits", ()))
+        if is_kept:
             self.kept_reasons.add(note["reason"])
             notes.kept.update(note.get("kept", {}))
             if note.get("unordered"):

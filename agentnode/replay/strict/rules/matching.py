@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from typing import Any, Final, NoReturn
 
+from agentnode.base.held import SourceCheck
 from agentnode.base.ports import JournalEntry, JournalWrite
 from agentnode.interpreter.functions import place_of
 from agentnode.interpreter.stack import calling_site
@@ -23,11 +24,12 @@ from agentnode.replay.execution.scope import Scope, current_step
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.functions import inner_function, is_of_application
 from agentnode.replay.journal.history import History
-from agentnode.replay.journal.marks import Hints, Marks, hints_text, scope_mark
+from agentnode.replay.journal.marks import Hints, Marks, hints_in, hints_text, scope_mark
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.answers import Answers
 from agentnode.replay.strict.application import Application
 from agentnode.replay.strict.data import OWNER, Reader, UnusableError
+from agentnode.replay.strict.edits import Edits
 from agentnode.replay.strict.gate import Visit
 from agentnode.replay.strict.identity import Counts, Identities
 from agentnode.replay.strict.judge import Standing
@@ -55,6 +57,7 @@ from coord.client.serializer.readers import on_iterable
 from coord.common.journal_keys import STRICT_HINT
 
 _STEP, _EFFECT, _WAIT = Kind.STEP, Kind.EFFECT, Kind.WAIT  # an enum's members are slow to look up
+_ALL_RUNS: Final = SourceCheck.ALL_RUNS
 _REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets its outcome
 
 
@@ -104,6 +107,10 @@ class StrictRules(Rules):
                 self.gate.iterables = Iterables(self.application)
                 on_iterable.set(self.gate.note_iterable)
             await pause_loading(entries)
+        check = self._run.held.source_check
+        if (check is _ALL_RUNS or (check and self.checks.has_calls)) and not claim.is_spared:
+            edits = Edits(self._run.held, self.application, self.gate.past, self.history)
+            self.parking.edits = edits if edits.applies else None
 
     def free(self) -> None:
         self._threads.has_ended = True
@@ -195,6 +202,8 @@ class StrictRules(Rules):
         role = LATE if is_optional else ANSWER if is_answer else ""
         state = call.data.digest if kind is _EFFECT else call.node
         hints = _hints(caller.began_at, caller.function, caller.hint, state, role, scope)
+        if (edits := self.parking.edits) is not None:
+            hints = edits.marked(hints, call)
         slot = (self._nodes if call.node else self._counts).slot_of(call, hints)
         if (
             call.node
@@ -233,6 +242,9 @@ class StrictRules(Rules):
             visit.repeats = next(filter(None, lineage), 0)
         plain_id = id_of(slot.address, 0)
         self.gate.enter(visit, *[plain_id] * call.named)
+        edits, record = self.parking.edits, visit.record
+        if edits is not None and isinstance(record, Stored) and visit.id not in past.notes.kept:
+            edits.compare(call, record)
         is_equal = call.kind is not Kind.EFFECT or not self.failures.effect_keys.other_entry(call)
         if visit.record is None and call.named and is_equal and self.history.outcome(slot):
             self.gate.leave(visit)  # it shares the outcome of an earlier call, and has no record
@@ -261,6 +273,8 @@ class StrictRules(Rules):
         is_effect = visit.call.kind is _EFFECT
         if self.parking.change or visit.unstable or (is_effect and self._objection_to(visit)):
             return True
+        if (edits := self.parking.edits) is not None and edits.found and not visit.is_replayed:
+            return True
         if visit.judge is None:
             return visit.slot.cancelled
         with self._run.lock:
@@ -276,6 +290,9 @@ class StrictRules(Rules):
             self._run.order.when_quiet(functools.partial(self.failures.fire_timeouts, visit))
             await self.gate.wait(visit)
             raise self._run.left_behind()
+        if not visit.is_replayed and (change := self.parking.edited()):
+            self.parking.halt(change)
+            raise self._run.suspension()
         if visit.call.kind is Kind.EFFECT and (change := self._objection_to(visit)):
             self.parking.note(change, self.failures.effect_keys.correctable_entry(visit.call))
         if self.parking.change and (visit.origin.scope is None or visit.call.kind is Kind.EFFECT):
@@ -306,13 +323,26 @@ class StrictRules(Rules):
             enclosing[outer.slot] = 0
             items.append(self.gate.remark(Remark.ENCLOSES, outer.slot.address.key()))
         is_new_effect = call.kind is _EFFECT and not slot.failure
-        if is_new_effect and self.failures.effect_keys.replaces_entry(call):
-            marks = [call.identity, hints_text(slot.address.hints)]
+        if is_new_effect and (
+            self.failures.effect_keys.replaces_entry(call)
+            or (self.parking.edits is not None and self._is_fixed(call, slot))
+        ):
+            marks = [call.identity, self.entry_marks(call, slot)]
             items.append(self.gate.remark(Remark.BEGUN, marks))
         return items
 
+    def _is_fixed(self, call: Call, slot: Slot) -> bool:
+        """Return whether an effect begins again with other source than its entry names."""
+        found = self.gate.past.effects.get(call.identity)
+        if found is None or self.history.outcome(slot) or found[1].state != call.data.digest:
+            return False
+        return found[1].marks != hints_in(self.entry_marks(call, slot)).marks
+
     def entry_marks(self, call: Call, slot: Slot) -> str:
-        return hints_text(slot.address.hints) if call.named else ""
+        hints = slot.address.hints
+        if (edits := self.parking.edits) is not None:
+            hints = edits.marked(hints, call)
+        return hints_text(hints) if call.named or hints != slot.address.hints else ""
 
     def describes_key_read(self, step: Scope) -> bool:
         return True

@@ -17,6 +17,7 @@ from agentnode.replay.execution.rules import Parking
 from agentnode.replay.execution.run import Run
 from agentnode.replay.strict import reasons
 from agentnode.replay.strict.answers import Answers
+from agentnode.replay.strict.edits import Edits
 from agentnode.replay.strict.gate import Gate
 from agentnode.replay.strict.judge import Difference, Record
 from agentnode.replay.strict.reasons import Change
@@ -45,6 +46,7 @@ class StrictParking(Parking):
         self._run, self._answers = run, answers
         self.gate = Gate(run, branches, past, weakref.proxy(self))
         self.revocations = Revocations((), "")
+        self.edits: Edits | None = None  # if the run's source is checked
         self.change: Change | None = None
         self._stalled: Record | None = None
         self.is_retry = False  # the handler has repeated a call that had failed
@@ -79,7 +81,16 @@ class StrictParking(Parking):
         self.change = self.change or change._replace(first=first)
 
     def differs(self, difference: Difference) -> None:
-        self.halt(reasons.change_of(self._run, difference, is_retry=self.is_retry))
+        change = reasons.change_of(self._run, difference, is_retry=self.is_retry)
+        if self.edits is not None:  # the difference shows the operator that the handler has changed
+            change = change._replace(edits=tuple(self.edits.of_handler))
+        self.halt(change)
+
+    def edited(self) -> Change | None:
+        """Return the change of the source that the replay has found so far, if any."""
+        if self.edits is None or not self.edits.found:
+            return None
+        return Change(self.edits.reason(), edits=tuple(sorted(self.edits.found)))
 
     def stalls(self, record: Record) -> None:
         assert isinstance(record, Stored)
@@ -172,6 +183,8 @@ class StrictParking(Parking):
         if (trial := self._revocation()) is not None:
             await self._write(self.gate.remark(Remark.REVOKED, trial))
             return Unhandled("the retry does not reach the run's records", delay_ms=1)
+        if self.edits is not None and not self.is_parked:
+            self.change = self.edited()
         self._prefer_lost_lock()
         if (change := self.change) and (note := self.note_of()):
             key = f"{PARKED_KEY}{self._run.held.claim.fencing_token}"
