@@ -12,10 +12,11 @@ from functools import partial
 from importlib import import_module
 from os import getpid
 from pathlib import Path
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from agentnode.base.work.threads import LimitedExecutor
 from agentnode.config import WorkerConfig
+from agentnode.handler.cells import ipython_shell
 from agentnode.handler.parenthood import in_handler
 from agentnode.handler.registry import Registry
 from agentnode.hosting.clusters import chosen_cluster, is_test_cluster
@@ -56,11 +57,11 @@ class Host:
 
     @asynccontextmanager
     async def serve(
-        self, options: Mapping[str, Any], *, releases: Literal["pin", "keep"] | None = None
+        self, options: Mapping[str, Any], *, pins: bool | None
     ) -> AsyncIterator[Client]:
         """See `Agent.serve`. `options` are fields of `WorkerConfig`, where None is the default."""
         _refuse_during_import("serve")
-        async with self._serving(options, is_server=True, releases=releases) as server:
+        async with self._serving(options, is_server=True, pins=pins) as server:
             self._servers.append(server)
             try:
                 yield server.client
@@ -93,11 +94,7 @@ class Host:
 
     @asynccontextmanager
     async def _serving(
-        self,
-        options: Mapping[str, Any],
-        *,
-        is_server: bool,
-        releases: Literal["pin", "keep"] | None = None,
+        self, options: Mapping[str, Any], *, is_server: bool, pins: bool | None = False
     ) -> AsyncIterator[_Serving]:
         registry, connections = self._registry, self._connections
         config, connected = self._config(registry, options), connections.connected()
@@ -115,10 +112,10 @@ class Host:
         if not is_posix():
             raise RuntimeError(needs_posix("a worker"))
         release = None
-        if releases:
+        if pins:
             from agentnode.releases.own import own_release
 
-            read = partial(own_release, registry, config.queues, pins=releases == "pin")
+            read = partial(own_release, registry, config.queues)
             release = (await asyncio.to_thread(read)).with_keys()
         import_worker = partial(import_module, "agentnode.hosting.worker")
         async with chosen_cluster(connected, import_worker) as cluster:
@@ -130,7 +127,13 @@ class Host:
             def start(latest: Registry) -> AbstractAsyncContextManager[Started]:
                 own, is_auto = self._config(latest, options), options.get("slots") == "auto"
                 return working(
-                    latest, own, cluster, is_server=is_server, auto_slots=is_auto, release=release
+                    latest,
+                    own,
+                    cluster,
+                    is_server=is_server,
+                    auto_slots=is_auto,
+                    release=release,
+                    parks_edits=pins is None and not (latest.version or ipython_shell()),
                 )
 
             endpoints, origin = cluster.target
