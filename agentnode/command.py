@@ -9,6 +9,7 @@ from importlib import import_module
 from itertools import pairwise
 from pathlib import PurePath
 
+from agentnode.base.hash_seed import fix_hash_seed
 from coord.common.grpc_io import disable_fork_support, poll_in_place
 from coord.common.terminal.imports import without_collections
 
@@ -36,6 +37,7 @@ def _preload(module: str) -> None:
 
 disable_fork_support()
 if is_command(sys.orig_argv):
+    fix_hash_seed()
     poll_in_place()
     _preload("agentnode.exports")
 for _helper, _module in _PRELOADED.items():

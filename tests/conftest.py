@@ -70,7 +70,7 @@ def session_options(pytestconfig: pytest.Config) -> Iterator[None]:
     # A run in groups fixes the order of sets in this process. Nodes and workers need different hash
     # seeds, or no test would notice that replicas or replays depend on that order.
     if not os.environ.get("TEST_MUTANT"):
-        os.environ.pop("PYTHONHASHSEED", None)
+        os.environ["PYTHONHASHSEED"] = "random"
     stall_ms = pytestconfig.getoption("--stall-ms")
     min_bytes = pytestconfig.getoption("--reference-bytes")
     with (
