@@ -6,10 +6,13 @@ import abc
 import ast
 import asyncio
 import functools
+import sys
 from collections.abc import Iterable, Sequence
 from types import MethodType
 from typing import Final, NamedTuple
 
+from agentnode.base.hash_seed import has_fixed_hash_seed
+from agentnode.handler.nondeterminism import sets
 from agentnode.handler.nondeterminism.application import (
     Application,
     durable_method,
@@ -31,8 +34,10 @@ from agentnode.handler.nondeterminism.sources import (
 )
 from agentnode.handler.nondeterminism.varying import (
     DATA,
+    ORDER,
     UNKNOWN,
     Read,
+    Strings,
     Value,
     computed,
     container,
@@ -133,6 +138,33 @@ class Expressions(abc.ABC):
                 return True
         return None
 
+    # ---- sets
+
+    def order_of(self, node: ast.expr, items: Value) -> Read | None:
+        """Return the read that iterating over a value is, if another process gets another order."""
+        if items.strings is not Strings.SET or has_fixed_hash_seed():
+            return None
+        if is_dismissed(self.function, node.lineno, node.end_lineno):
+            return None
+        # Any order is a valid result, so this read has a number that never becomes stale.
+        return Read(sys.maxsize, self.function, node, ORDER)
+
+    def iterate(
+        self, loop: ast.For | ast.AsyncFor | ast.comprehension, items: Value, *body: ast.AST
+    ) -> None:
+        """Report a loop that makes durable calls in the order of a set."""
+        is_listed = items.strings and items.read and items.read.replacement == ORDER
+        if read := items.read if is_listed else self.order_of(loop.iter, items):
+            for call in sets.calls_in_turn(self.function, loop.target, body):
+                method = durable_method(self.function, call)
+                self.use(read, self.function, call, f"decides the order of ctx.{method}")
+
+    def _listed(self, node: ast.expr, items: Value) -> Value:
+        """Return a list or a text of a set's items. It only holds the order, so that `sorted`,
+        `len` and comparisons do not pass that on."""
+        read = self.order_of(node, items)
+        return UNKNOWN if read is None else holding([Value(read)])
+
     # ---- variables
 
     def assign(self, target: ast.expr, value: Value) -> None:
@@ -209,6 +241,8 @@ class Expressions(abc.ABC):
                 return self._part(node)
             case ast.IfExp():
                 return self._choice(node)
+            case ast.List(elts=[ast.Starred(value=inner)]):
+                return self._listed(inner, self.value_of(inner))
             case ast.ListComp() | ast.SetComp() | ast.GeneratorExp() | ast.DictComp():
                 return self._comprehension(node)
             case ast.Dict():
@@ -221,7 +255,8 @@ class Expressions(abc.ABC):
                     parts[key.value if isinstance(key, ast.Constant) else object()] = value
                 return container(parts)
         children = [one for one in ast.iter_child_nodes(node) if isinstance(one, ast.expr)]
-        return _combined(node, [*map(self.value_of, children)])
+        operands = [*map(self.value_of, children)]
+        return _combined(node, operands)._replace(strings=sets.combined(node, operands))
 
     def _part(self, node: ast.Attribute | ast.Subscript) -> Value:
         whole = self.value_of(node.value)
@@ -259,7 +294,8 @@ class Expressions(abc.ABC):
     ) -> Value:
         outer = dict(self.path.variables)
         for one in node.generators:
-            self.assign(one.target, self.value_of(one.iter).element())
+            items = self.value_of(one.iter)
+            self.assign(one.target, items.element())
             for condition in one.ifs:
                 self.value_of(condition)
         if isinstance(node, ast.DictComp):
@@ -268,10 +304,26 @@ class Expressions(abc.ABC):
             result = UNKNOWN
         else:
             result = container({None: self.value_of(node.elt)})
+        if len(node.generators) == 1 and items.strings and result.read is None:
+            result = self._from_strings(node, items) or result
         for target in (name for one in node.generators for name in ast.walk(one.target)):
             if isinstance(target, ast.Name) and (variable := self._variable(target.id)):
                 self.path.variables[variable] = outer.get(variable, UNKNOWN)
         return result
+
+    def _from_strings(
+        self, node: ast.ListComp | ast.SetComp | ast.GeneratorExp | ast.DictComp, items: Value
+    ) -> Value | None:
+        """Return the result of a comprehension over strings, if that has strings too."""
+        (loop,) = node.generators
+        if not loop.ifs:
+            self.iterate(loop, items, *ast.iter_child_nodes(node))
+        if isinstance(node, ast.DictComp) or not sets.is_text_of(node.elt, loop.target):
+            return None
+        if isinstance(node, ast.SetComp):
+            return DATA._replace(strings=Strings.SET)
+        listed = self._listed(loop.iter, items)
+        return (listed if listed.read else DATA)._replace(strings=Strings.LIST)
 
     def _is_consumed(self, generator: ast.GeneratorExp) -> bool:
         return isinstance(self.function.parents[generator], ast.Call | ast.Starred)
@@ -317,14 +369,21 @@ class Expressions(abc.ABC):
             if is_deferred and is_passed_to_step(node, function.parents):
                 return UNKNOWN
             return self._enter(helper, node, given)
-        return self._method(node, owner, given) or self._library_call(node, called, given)
+        strings = sets.returned(called, name, [owner] if name else given.by_position)
+        result = self._method(node, owner, given) or self._library_call(node, called, given)
+        return result._replace(strings=strings) if strings else result
 
     def _durable_call(self, node: ast.Call, method: str, given: _Arguments) -> Value:
         ignored = () if method in _PASS_KEYWORDS else _LIMITS
         data = [*given.by_position, *(v for key, v in given.by_name.items() if key not in ignored)]
-        if (read := earliest(data)) is not None:
+        read = earliest(data)
+        if read and (read.replacement != ORDER or _compares_order(method, given)):
             self.use(read, self.function, node, f"reaches ctx.{method}")
         self._note_durable_call(node)
+        if method in ("step", "call") and node.args:
+            called = self._application.source_of(self.function.resolve(node.args[0]))
+            returns = getattr(called and called.node, "returns", None)
+            return DATA._replace(strings=sets.annotated(returns))
         return DATA
 
     def _note_durable_call(self, node: ast.Call) -> None:
@@ -376,7 +435,9 @@ class Expressions(abc.ABC):
             if name in DRAWS:
                 return self._drawn(node, name, owner.read, given)
             return Value(owner.read) if name in VIEWS else UNKNOWN
-        if is_literal(target) and name in ("format", "join"):
+        if is_literal(target) and name == "join" and node.args:
+            return computed([*given.all, self._listed(node.args[0], given.all[0])])
+        if is_literal(target) and name == "format":
             return computed(given.all)
         if name in ("append", "add") and len(node.args) == 1:
             self.assign(target, owner.with_part(object(), given.all[0]))
@@ -389,6 +450,9 @@ class Expressions(abc.ABC):
     def _library_call(self, node: ast.Call, called: object, given: _Arguments) -> Value:
         if called is asyncio.wait_for or called is asyncio.shield:
             return given.all[0] if node.args else UNKNOWN
+        is_copy = (called is list or called is tuple) and node.args
+        if is_copy and (listed := self._listed(node.args[0], given.all[0])).read:
+            return listed
         if called is functools.partial or is_serializer(called):
             return computed(given.all)
         if is_computation(called):
@@ -399,6 +463,12 @@ class Expressions(abc.ABC):
         if is_awaited and is_adapter(called) and CONTEXT in map(self.function.resolve, node.args):
             self._note_durable_call(node)
         return self.escape(given.all)
+
+
+def _compares_order(method: str, given: _Arguments) -> bool:
+    """Return whether the order of a list matters to a call. That of names or roles may not."""
+    has_content = method == "approve" and earliest(given.by_position[1:2]) is not None
+    return has_content or method in (*_PASS_KEYWORDS, "exec", "send", "publish", "board.set")
 
 
 def _key_of(node: ast.Attribute | ast.Subscript) -> object:

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from agentnode.handler.nondeterminism import sets
 from agentnode.handler.nondeterminism.application import MAX_FUNCTIONS, Application
 from agentnode.handler.nondeterminism.expressions import Expressions, Use, is_literal
 from agentnode.handler.nondeterminism.names import Function
@@ -46,7 +47,11 @@ class _Flow(Expressions):
 
     def run(self) -> None:
         entry = self.function
-        self.follow(entry, {one.arg: DATA for one in entry.parameters if entry.owner is None})
+        parameters = entry.parameters if entry.owner is None else []
+        self.follow(
+            entry,
+            {one.arg: DATA._replace(strings=sets.annotated(one.annotation)) for one in parameters},
+        )
         for fork in self.forks:
             if any(one != fork.actions[0] for one in fork.actions):
                 self.use(fork.read, fork.function, fork.node, "decides the branch")
@@ -125,7 +130,8 @@ class _Flow(Expressions):
                 for target in node.targets:
                     self.assign(target, value)
             case ast.AnnAssign(value=ast.expr() as given):
-                self.assign(node.target, self.value_of(given))
+                value, strings = self.value_of(given), sets.annotated(node.annotation)
+                self.assign(node.target, value._replace(strings=value.strings or strings))
             case ast.AugAssign():
                 operands = [self.value_of(node.target), self.value_of(node.value)]
                 self.assign(node.target, computed(operands))
@@ -176,6 +182,8 @@ class _Flow(Expressions):
         """The second iteration shows what the first leaves to it."""
         arms, loop = self.path.arms, _Loop()
         items = UNKNOWN if isinstance(node, ast.While) else self.value_of(node.iter)
+        if not isinstance(node, ast.While):
+            self.iterate(node, items, *node.body)
         self._loops.append(loop)
         last = self.path.copy()
         for _ in range(2 if len(self._loops) <= _MAX_REPEATED_LOOPS else 1):

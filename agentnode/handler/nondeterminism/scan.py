@@ -1,5 +1,5 @@
 """The search for mistakes that a run cannot notice: a clock or random value that a replay needs,
-and a durable call in a `finally` block.
+the order of a set in a durable call, and a durable call in a `finally` block.
 
 It reads the source of a handler, and of the user's functions that it runs, including methods and
 callbacks. A function that is passed to `ctx.step`, or to a library that may make it a step, is not
@@ -12,6 +12,7 @@ import asyncio
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from agentnode.base.hash_seed import has_fixed_hash_seed
 from agentnode.base.logs import get_logger
 from agentnode.handler.logged import is_only_logged
 from agentnode.handler.nondeterminism.application import (
@@ -27,6 +28,7 @@ from agentnode.handler.nondeterminism.expressions import Use
 from agentnode.handler.nondeterminism.flow import uses_in
 from agentnode.handler.nondeterminism.names import CONTEXT, Function, context_attribute, member
 from agentnode.handler.nondeterminism.sources import SECRET, is_adapter, replacement_for
+from agentnode.handler.nondeterminism.varying import ORDER
 from agentnode.handler.registry import Handler, Registry
 
 _CALL_BACK: Final = ("map", "filter", "sorted", "sort", "min", "max", "reduce", "to_thread")
@@ -74,14 +76,23 @@ def scan(registry: Registry, handler: Handler) -> Findings:
 
 def _varying_value(handler: Handler, use: Use) -> str:
     read, awaited = use.read, "await " if handler.is_async else ""
+    place = f"{read.function.file}:{read.node.lineno}"
+    if read.replacement == ORDER:
+        return (
+            f"{place}: handler {handler.name!r} iterates over a set of strings, and its order"
+            f" {use.effect} at {use.place}. A replay in another process would get a different"
+            " order. Use `sorted(...)`, or give all workers the same PYTHONHASHSEED, as"
+            f" `agentnode run` does. If the order does no harm, add `{DISMISSAL}` to the line"
+        )
+    assert isinstance(read.node, ast.Call)
     remedy = f"Use `{awaited}ctx.{read.replacement}()`, or move the call into a step"
     if read.replacement == SECRET:
         remedy = (
             "Move the call into a step, or use `ctx.uuid()` or `ctx.random()` if it is no secret"
         )
     return (
-        f"{read.function.file}:{read.call.lineno}: handler {handler.name!r} calls"
-        f" {ast.unparse(read.call.func)}() outside a step, and the value {use.effect} at"
+        f"{place}: handler {handler.name!r} calls"
+        f" {ast.unparse(read.node.func)}() outside a step, and the value {use.effect} at"
         f" {use.place}. A replay would get a different value. {remedy}. If a different value"
         f" does no harm, and never reaches a durable call, add `{DISMISSAL}` to the line"
     )
@@ -103,10 +114,11 @@ class _Scan:
 
     def findings(self) -> Findings:
         handler, application = self._handler, self._application
-        mistakes: dict[ast.Call, str] = {}
-        if self._has_reads and application.entry is not None:
+        mistakes: dict[ast.expr, str] = {}
+        may_vary = self._has_reads or (self._is_durable and not has_fixed_hash_seed())
+        if may_vary and application.entry is not None:
             for use in uses_in(application, application.entry):
-                mistakes.setdefault(use.read.call, _varying_value(handler, use))
+                mistakes.setdefault(use.read.node, _varying_value(handler, use))
         if self._skipped:
             middleware = filter(None, map(application.source_of, handler.middleware))
             self._may_clean_up |= any(map(_mentions_cleanup, middleware))

@@ -6,9 +6,20 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Iterable, Mapping, Sequence
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from agentnode.handler.nondeterminism.names import Function
+
+ORDER: Final = "sorted"
+"""The `replacement` of a read that iterates over a set."""
+
+
+class Strings(Enum):
+    """The kinds of collection whose items are known to be strings."""
+
+    LIST = auto()
+    SET = auto()
 
 
 class Read(NamedTuple):
@@ -17,7 +28,7 @@ class Read(NamedTuple):
 
     number: int
     function: Function
-    call: ast.Call
+    node: ast.expr
     replacement: str
 
 
@@ -33,6 +44,7 @@ class Value(NamedTuple):
     decides: bool = False
     is_data: bool = False
     constant: ast.Constant | None = None
+    strings: Strings | None = None
 
     @property
     def varies(self) -> bool:
