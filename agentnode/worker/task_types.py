@@ -11,6 +11,7 @@ import contextlib
 import hashlib
 import inspect
 import re
+import textwrap
 from collections.abc import Mapping, Sequence
 from math import inf
 from pathlib import PurePath
@@ -195,7 +196,7 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
     declared, definitions = [], []
     for handler in registry:
         declared.append((handler, _declaration(handler)))
-        definitions.append(_definition(handler))
+        definitions.append((_definition(handler), _source(handler)))
         await asyncio.sleep(0)  # a schema can take milliseconds
     catalogs, usual = [], registry.queues
     for queue in dict.fromkeys(queues):
@@ -215,8 +216,8 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
         content = request.SerializeToString(deterministic=True) + repr(rates).encode()
         # The code is separate, so that an edit alone does not reset a rate: see `_define_rate`.
         request.fingerprint, request.code = _hash(content), _hash(repr(definitions).encode())
-        for own, definition in zip(request.types, definitions, strict=True):
-            own.definition = definition
+        for own, (definition, source) in zip(request.types, definitions, strict=True):
+            own.definition, own.source = definition, source
         catalogs.append(_Catalog(request, rates))
     return catalogs
 
@@ -237,6 +238,16 @@ def _definition(handler: Handler) -> str:
         return ""
     text = "".join(source.split()).encode(errors="replace")
     return f"{ascii(place)[1:-1][:_MAX_PLACE_CHARS]}@{_hash(text)[:8]}"
+
+
+def _source(handler: Handler) -> str:
+    """Return a hash of the function's source, or "". Unlike a definition, it covers indentation
+    and the spaces in strings, and needs no file."""
+    try:
+        source = textwrap.dedent(inspect.getsource(handler.function))
+    except Exception:  # as in `_definition`
+        return ""
+    return _hash(source.encode(errors="replace"))
 
 
 def _declaration(handler: Handler) -> Declaration:

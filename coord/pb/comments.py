@@ -1270,6 +1270,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.TaskType.options": "Without queue, type, payload, payload_form and idempotency_key. A concurrency or affinity key that is in from_arguments needs a placeholder here.",
     "coord.v1.TaskType.payload_schema": "JSON Schemas, or empty. The cluster does not validate values against them.",
     "coord.v1.TaskType.rate_limit": "A limit that each task uses once, if the limit exists.",
+    "coord.v1.TaskType.source": "A hash of the handler's exact source, which a cached result must match. Default: definition.",
     "coord.v1.TaskType.unlisted": "Its tasks belong in another queue, but the worker would also run them from this one.",
     "coord.v1.TaskTypeConflict": "A type whose connected workers seem to belong to different applications.",
     "coord.v1.TaskTypeInfo.conflicts": "The definitions of its conflict, if it has one.",

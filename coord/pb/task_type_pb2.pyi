@@ -48,7 +48,7 @@ class ArgumentOption(_message.Message):
     def __init__(self, option: _Optional[str] = ..., path: _Optional[_Iterable[_Union[ArgumentStep, _Mapping]]] = ..., is_uuid: _Optional[bool] = ..., spellings: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class TaskType(_message.Message):
-    __slots__ = ("name", "aliases", "description", "payload_schema", "result_schema", "options", "parameters", "from_arguments", "rate_limit", "unlisted", "definition")
+    __slots__ = ("name", "aliases", "description", "payload_schema", "result_schema", "options", "parameters", "from_arguments", "rate_limit", "unlisted", "definition", "source")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ALIASES_FIELD_NUMBER: _ClassVar[int]
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
@@ -60,6 +60,7 @@ class TaskType(_message.Message):
     RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     UNLISTED_FIELD_NUMBER: _ClassVar[int]
     DEFINITION_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
     name: str
     aliases: _containers.RepeatedScalarFieldContainer[str]
     description: str
@@ -71,7 +72,8 @@ class TaskType(_message.Message):
     rate_limit: str
     unlisted: bool
     definition: str
-    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: _Optional[bool] = ..., definition: _Optional[str] = ...) -> None: ...
+    source: str
+    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: _Optional[bool] = ..., definition: _Optional[str] = ..., source: _Optional[str] = ...) -> None: ...
 
 class DeclareTaskTypesRequest(_message.Message):
     __slots__ = ("header", "queue", "version", "fingerprint", "types", "code")

@@ -1539,8 +1539,8 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     returned.items.add(task_id="t1", fencing_token=2, cause="PAYLOAD")
     first += [(K.RELEASE_TASKS, returned, ReleaseTasks([ReleaseItem("t1", 2, cause="PAYLOAD")]))]
     coded = task_type_pb2.DeclareTaskTypesRequest(header=HEADER, queue="q", code="c")
-    coded.types.add(name="t", definition="m:t@1")
-    defined = declared.TaskType("t", TaskSpec("", b""), definition="m:t@1")
+    coded.types.add(name="t", definition="m:t@1", source="s")
+    defined = declared.TaskType("t", TaskSpec("", b""), definition="m:t@1", source="s")
     first += [(K.DECLARE_TASK_TYPES, coded, DeclareTaskTypes("q", "", "", (defined,), "c"))]
     paused = task_pb2.HeartbeatRequest(header=HEADER)
     paused.items.add(task_id="t1", fencing_token=2, paused_ms=7)

@@ -32,18 +32,28 @@ class Reads:
     def __init__(self, held: HeldTask, services: ContextServices, journal: Journal) -> None:
         self._held, self._services, self._journal = held, services, journal
         self._read: JournalWrite | None = None
+        self._baggage: JournalWrite | None = None
 
     def note(self, attribute: str) -> None:
         """Record the first read. Any thread may call this."""
-        if self._read is not None:
-            return
-        self._read = JournalWrite(JournalState.STEP, CONTEXT_READ + attribute, b"null")
-        submit = partial(self._journal.submit, [self._read], lambda _: None)
+        if self._read is None:
+            self._read = self._record(attribute)
+
+    def note_baggage(self) -> None:
+        """Record that middleware has read the baggage. That only limits the result to tasks with
+        equal baggage, so other reads still count."""
+        if self._baggage is None:
+            self._baggage = self._record("baggage")
+
+    def _record(self, attribute: str) -> JournalWrite:
+        item = JournalWrite(JournalState.STEP, CONTEXT_READ + attribute, b"null")
+        submit = partial(self._journal.submit, [item], lambda _: None)
         if threading.get_ident() == self._services.loop_thread:
             submit()
         else:
             with contextlib.suppress(RuntimeError):  # the worker has ended
                 self._services.loop.call_soon_threadsafe(submit)
+        return item
 
     async def confirm(self, outcome: Outcome) -> Outcome:
         """Store the note before the outcome. Handlers often log their task ID, so that counts only
@@ -54,7 +64,7 @@ class Reads:
             if any(re.search(claim.task_id.encode() + rb"(?!\d)", part) for part in parts):
                 item = JournalWrite(JournalState.STEP, CONTEXT_READ + "task_id", b"null")
         try:
-            if item is not None:
+            if item := item or self._baggage:
                 await self._journal.write_in_order(item)
         except (Exception, TaskCancelledError) as error:
             if isinstance(outcome, Done):

@@ -44,7 +44,9 @@ class AroundAttempt:
             context._new_call = partial(WrappedCall, scope)
         run.around_child = partial(around_child, scope)
         operation = scope.operation("attempt", name, replay=_is_replay(run))
-        self._chain = Chain(middleware, operation, scope.seen, self._on_loop)
+        self._chain = Chain(
+            middleware, operation, scope.seen, self._on_loop, on_baggage=scope.on_baggage
+        )
 
     async def enter(self) -> None:
         """Start the middleware. Call `exit` even if this raises."""

@@ -26,7 +26,8 @@ class _Around:
 
     def __init__(self, scope: AttemptScope, call: Call, *, replay: bool = False) -> None:
         operation = scope.operation(call.kind.value, call.span_name, replay=replay)
-        self._scope, self._chain = scope, Chain(scope.middleware, operation, scope.seen)
+        self._scope = scope
+        self._chain = Chain(scope.middleware, operation, scope.seen, on_baggage=scope.on_baggage)
         self._variables = ExitStack()
         self._is_unrecorded = call.kind is Kind.STEP and not replay
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from itertools import count
 from typing import Any, Final, TypeVar
@@ -14,7 +14,7 @@ from agentnode.base.outcome import describe, members_of
 from agentnode.replay.calls.threads import OnLoop
 from agentnode.replay.journal.call import name_of
 from agentnode.sdk.middleware.layers import AsyncLayer, PlainLayer
-from agentnode.sdk.middleware.operation import Middleware, Operation
+from agentnode.sdk.middleware.operation import Middleware, Operation, WatchedOperation
 
 Seen = dict[tuple[int, int], tuple[int, BaseException]]
 """When each middleware last saw each error of an attempt, by the identities of both."""
@@ -48,7 +48,10 @@ class Chain:
         operation: Operation,
         seen: Seen,
         on_loop: OnLoop | None = None,
+        *,
+        on_baggage: Callable[[], None] | None = None,
     ) -> None:
+        self._on_baggage = on_baggage
         self._middleware, self._operation, self._on_loop = middleware, operation, on_loop
         self._seen, self._began = seen, next(_ticks)
         self._is_call = operation.kind in ("step", "effect")
@@ -58,7 +61,10 @@ class Chain:
     async def enter(self) -> None:
         """Run each middleware up to its `yield`."""
         for middleware in self._middleware:
-            operation = replace(self._operation)
+            if self._on_baggage is None:
+                operation = replace(self._operation)
+            else:
+                operation = WatchedOperation.copy_of(self._operation, self._on_baggage)
             generator: Any = middleware(operation)
             is_async = inspect.isasyncgen(generator)
             if is_async and self._is_call:
@@ -66,7 +72,7 @@ class Chain:
             layer = AsyncLayer(generator, self._on_loop) if is_async else PlainLayer(generator)
             if await layer.enter():
                 self._entered.append((middleware, operation, layer))
-            self._operation.baggage = operation.baggage
+            self._operation.baggage = object.__getattribute__(operation, "baggage")  # no use
         self._replays = self._is_call and self._operation.replay
 
     async def exit(self, error: BaseException | None) -> BaseException | None:

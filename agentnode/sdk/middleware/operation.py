@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from dataclasses import field
-from typing import Literal
+from dataclasses import field, fields
+from typing import Any, Literal
 
 from coord.client.serializer.annotations import signature_of
 from coord.common.records import dataclass
@@ -33,6 +33,23 @@ class Operation:
     replay: bool = False
     baggage: dict[str, str] = field(default_factory=dict)
     new_error: bool = False
+
+
+class WatchedOperation(Operation):
+    """An operation that reports each use of its baggage, on which a cached result then depends."""
+
+    on_baggage: Callable[[], None] | None = None
+
+    @classmethod
+    def copy_of(cls, operation: Operation, on_baggage: Callable[[], None]) -> Operation:
+        watched = cls(**{one.name: getattr(operation, one.name) for one in fields(Operation)})
+        watched.on_baggage = on_baggage
+        return watched
+
+    def __getattribute__(self, name: str) -> Any:
+        if name == "baggage" and self.on_baggage is not None:
+            self.on_baggage()
+        return super().__getattribute__(name)
 
 
 Middleware = Callable[[Operation], Iterator[None] | AsyncIterator[None]]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from typing import Any, NoReturn
 
@@ -38,6 +38,15 @@ class AttemptScope:
         """Describe an operation of this attempt."""
         claim = self.run.held.claim
         return Operation(kind, name, claim.task_id, claim.attempt, replay, dict(self._baggage))
+
+    @property
+    def on_baggage(self) -> Callable[[], None] | None:
+        """What to call when middleware uses the baggage, if a cached result may depend on that."""
+        return None if self.run.reads is None else self._note_baggage
+
+    def _note_baggage(self) -> None:
+        if self.run.reads is not None and not self.run.has_ended:
+            self.run.reads.note_baggage()
 
     def shown(self, error: BaseException) -> BaseException:
         """Return what `yield` raises for an exception of a call."""

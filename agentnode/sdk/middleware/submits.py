@@ -45,7 +45,8 @@ async def _submit(
     send: Callable[[str], Awaitable[_T]],
 ) -> _T:
     operation = Operation("submit", name) if scope is None else scope.operation("submit", name)
-    chain = Chain(middleware, operation, {} if scope is None else scope.seen)
+    seen, on_baggage = ({}, None) if scope is None else (scope.seen, scope.on_baggage)
+    chain = Chain(middleware, operation, seen, on_baggage=on_baggage)
     inherited, baggage = dict(operation.baggage), None
     try:
         await chain.enter()

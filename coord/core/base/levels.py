@@ -344,5 +344,7 @@ PURGED_BUDGETS_LEVEL: Final = 14
 # Level 15
 DRAWN_ID_LEVEL: Final = 15
 """A cluster whose nodes have no record of its founders draws a history ID."""
+CACHE_SCOPES_LEVEL: Final = 15
+"""A cached result belongs to its function's source, and to the baggage if that was read."""
 SPARING_LEVEL: Final = 15
 """New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""

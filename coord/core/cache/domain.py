@@ -26,7 +26,7 @@ from coord.core.cache.review import review
 from coord.core.domain import Chore, CommandSpec, Domain, Follow, Retention
 from coord.core.state import State
 from coord.core.tasks.cache.clears import note_clear
-from coord.core.tasks.cache.entries import count_entry, remove_entry, remove_span, span_of
+from coord.core.tasks.cache.entries import count_entry, remove_entry, remove_span, span_with_baggage
 from coord.core.tasks.cache.hits import digest_of_payload, offer
 from coord.core.tasks.cache.state import (
     ONE_TASK,
@@ -112,7 +112,7 @@ def _clear(ctx: Context, tables: CacheTables, command: ClearCache) -> Rejected |
     if name not in tables.tasks.queues:
         return queue_not_found(command.queue)
     digest = b"" if command.payload is None else digest_of_payload(command.payload)
-    span = span_of(name, command.type, digest)
+    span = span_with_baggage(name, command.type, digest)
     removed = remove_span(ctx, tables.tasks, span, _CLEARED_AT_ONCE)
     queue = tables.tasks.queues[name]
     if ctx.level >= CACHE_SHARING_LEVEL and (queue.unfinished or queue.dead or queue.cancelled):

@@ -10,7 +10,7 @@ from typing import Final
 
 from coord.common.journal_keys import CONTEXT_READ, FETCH, RESTART_KEY
 from coord.core.base.context import Context
-from coord.core.base.levels import CACHE_SHARING_LEVEL
+from coord.core.base.levels import CACHE_SCOPES_LEVEL, CACHE_SHARING_LEVEL
 from coord.core.journal.state import Entry, EntryState
 from coord.core.tasks.boards import BOARD_CALL
 from coord.core.tasks.cache.sharing import Unshared, dependents, unshare
@@ -29,15 +29,21 @@ _MAX_NAME_CHARS: Final = 32
 def review(flows: FlowTables, ctx: Context, task: Task) -> None:
     """Record a reason, if there is one, in the cached tasks that depend on this one."""
     if ctx.level >= CACHE_SHARING_LEVEL and dependents(flows.tasks, task):
-        unshare(ctx, flows.tasks, task, _in_journal(flows, task) or _in_children(flows, task))
+        reason = _in_journal(ctx, flows, task)
+        if reason in ("", Unshared.PER_BAGGAGE):
+            reason = _in_children(flows, task) or reason
+        unshare(ctx, flows.tasks, task, reason)
 
 
-def _in_journal(flows: FlowTables, task: Task) -> str:
-    journal = flows.journals.journals.get(task.serial)
+def _in_journal(ctx: Context, flows: FlowTables, task: Task) -> str:
+    journal, found = flows.journals.journals.get(task.serial), ""
     for number in range(0 if journal is None else journal.last):
-        if reason := _in_entry(flows.journals.entries[task.serial, number + 1]):
+        reason = _in_entry(flows.journals.entries[task.serial, number + 1])
+        if reason == Unshared.BAGGAGE and ctx.level >= CACHE_SCOPES_LEVEL:
+            found = Unshared.PER_BAGGAGE
+        elif reason:
             return reason
-    return ""
+    return found
 
 
 def _in_entry(entry: Entry) -> str:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agentnode import Agent, Context, hours
+from agentnode import Agent, Context
 from coord.core.base.traces import merged_trace
 
 ODD = {"id": "a b,c=d;é\n%20", "=": ""}
@@ -85,13 +85,12 @@ async def test_a_child_can_have_its_own(cluster, own):
     assert app.got == [ODD, own]
 
 
-@pytest.mark.parametrize("options", [{"idempotency_key": "k"}, {"cache_ms": hours(1)}])
-async def test_it_is_not_part_of_any_key(cluster, options):
+async def test_it_is_not_part_of_an_idempotency_key(cluster):
     app = App()
     cluster.work(app.agent)
     for request in "12":
         app.sets["leaf"] = {"id": request}
-        await (await app.leaf.options(**options).submit()).result()
+        await (await app.leaf.options(idempotency_key="k").submit()).result()
     assert app.got == [{"id": "1"}]
 
 

@@ -11,13 +11,14 @@ from typing import Final
 
 from coord.common.pointers import is_pointer, parse
 from coord.core.base.context import Context
-from coord.core.base.levels import CACHE_SHARING_LEVEL
+from coord.core.base.levels import CACHE_SCOPES_LEVEL, CACHE_SHARING_LEVEL
 from coord.core.base.names import Name
 from coord.core.blobs.store import DELETED
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.accounting import add_size
 from coord.core.tasks.cache.clears import predates_clear
-from coord.core.tasks.cache.sharing import Unshared
+from coord.core.tasks.cache.scopes import code_of_holder, digest_with_baggage
+from coord.core.tasks.cache.sharing import Unshared, is_cacheable
 from coord.core.tasks.cache.state import (
     RETENTION_TIMER,
     Entry,
@@ -44,18 +45,19 @@ def keep_result(ctx: Context, tables: TaskTables, task: Task, commit: Commit | N
     queue.cache_misses_total += 1
     if ctx.level >= CACHE_SHARING_LEVEL:
         cache.review(ctx, task)
-        if task.unshared is None and commit is not None and not _can_repeat(commit):
+        if is_cacheable(task) and commit is not None and not _can_repeat(commit):
             task.unshared = (str(Unshared.COMMIT), task.serial)
-        if task.unshared is None and predates_clear(queue, task):
+        if is_cacheable(task) and predates_clear(queue, task):
             task.unshared = (str(Unshared.CLEARED), task.serial)
-        if task.unshared is not None:
+        if not is_cacheable(task):
             return
     if queue.deleting or (commit is not None and not _can_repeat(commit)):
         return
     if task.flow is not None and tables.flows.may_have_used_board(task):
         return
     code = task.release if tables.releases.held_pin(task) else version_in(task.needs)
-    key: EntryKey = (call[0], call[1], call[2], call[3], code)
+    digest = call[3] if task.unshared is None else digest_with_baggage(tables, task)
+    key: EntryKey = (call[0], call[1], call[2], digest, code)
     expires_at_ms = ctx.now_ms + task.options.cache_ms
     if key in cache.entries:  # a short `cache_ms` does not shorten what another task asked for
         expires_at_ms = max(expires_at_ms, cache.entries[key].expires_at_ms)
@@ -64,6 +66,8 @@ def keep_result(ctx: Context, tables: TaskTables, task: Task, commit: Commit | N
     entry = Entry(task.serial, ctx.now_ms, expires_at_ms, form, task.result, content, commit)
     if ctx.level >= CACHE_SHARING_LEVEL:
         entry = entry._replace(labels=task.labels)
+    if ctx.level >= CACHE_SCOPES_LEVEL:
+        entry = entry._replace(code=code_of_holder(tables, task))
     if not _make_room(ctx, tables, queue, key, entry):
         if ctx.level >= CACHE_SHARING_LEVEL:
             task.unshared = (str(Unshared.FULL), task.serial)
@@ -155,6 +159,12 @@ def span_of(queue: Name, kind: str | None = None, digest: bytes = b"") -> tuple[
     if not digest:
         return (namespace, name, kind, b"", ""), (namespace, name, kind + "\0", b"", "")
     return (namespace, name, kind, digest, ""), (namespace, name, kind, digest + b"\0", "")
+
+
+def span_with_baggage(queue: Name, kind: str | None, digest: bytes) -> tuple[EntryKey, EntryKey]:
+    """Return the same as `span_of`, but include a call's entries for any baggage."""
+    low, high = span_of(queue, kind, digest)
+    return low, (*high[:3], digest + b"\xff", "") if digest else high
 
 
 def remove_span(

@@ -10,13 +10,20 @@ from typing import Final
 
 from coord.common.pointers import parse
 from coord.core.base.context import Context
-from coord.core.base.levels import CACHE_SHARING_LEVEL, KEY_BEFORE_CACHE_LEVEL, PINS_LEVEL
+from coord.core.base.levels import (
+    CACHE_SCOPES_LEVEL,
+    CACHE_SHARING_LEVEL,
+    KEY_BEFORE_CACHE_LEVEL,
+    PINS_LEVEL,
+)
 from coord.core.base.values import Ref, Value, key_of
 from coord.core.blobs.attaching import RESULT
 from coord.core.blobs.store import DELETED, Blob
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import MAX_VERSIONS, version_in
 from coord.core.tasks.cache.entries import span_of
+from coord.core.tasks.cache.scopes import digest_with_baggage, is_outdated
+from coord.core.tasks.cache.sharing import Unshared, unshare
 from coord.core.tasks.cache.state import (
     Entry,
     EntryKey,
@@ -29,7 +36,7 @@ from coord.core.tasks.labels import DUE_LABEL
 from coord.core.tasks.lifecycle.ending import enter_finished
 from coord.core.tasks.pinning import late_lineage
 from coord.core.tasks.queues.records import Queue
-from coord.core.tasks.queues.turns import is_ordered, join_line
+from coord.core.tasks.queues.turns import caller_of, is_ordered, join_line
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.releases import Lineage
 from coord.core.tasks.states import COMPLETED, READY, SCHEDULED
@@ -131,8 +138,7 @@ def _find(ctx: Context, tables: TaskTables, task: Task) -> EntryKey | None:
         wanted = task.pin.target or task.release
     elif lineage := late_lineage(tables, task):
         wanted = lineage.target or lineage.release
-    keys = entries.keys_between(*span_of(task.queue, task.type, task.cache_key))
-    for key in islice(keys, MAX_VERSIONS):
+    for key in _keys_for(ctx, tables, task):
         version = key[4]
         is_live = not wanted and (
             versions.use_of(key[0], version).workers or _pinning_worker(ctx, tables, key)
@@ -140,6 +146,16 @@ def _find(ctx: Context, tables: TaskTables, task: Task) -> EntryKey | None:
         if (version == wanted or is_live) and _suits(ctx, tables, task, entries[key]):
             return key
     return None
+
+
+def _keys_for(ctx: Context, tables: TaskTables, task: Task) -> list[EntryKey]:
+    """Return the entries for a task's arguments and baggage, except those of edited functions."""
+    entries, has_scopes = tables.cache.entries, ctx.level >= CACHE_SCOPES_LEVEL
+    keys: list[EntryKey] = []
+    others = [digest_with_baggage(tables, task)] if has_scopes else []
+    for digest in task.cache_key, *others:
+        keys += islice(entries.keys_between(*span_of(task.queue, task.type, digest)), MAX_VERSIONS)
+    return [key for key in keys if not (has_scopes and is_outdated(tables, key, entries[key]))]
 
 
 def _pinning_worker(ctx: Context, tables: TaskTables, key: EntryKey) -> int:
@@ -170,6 +186,8 @@ def _complete(ctx: Context, tables: TaskTables, queue: Queue, task: Task, key: E
     if entry.content != DELETED and isinstance(result, bytes):
         blob = Blob(entry.content, ctx.wall_ms, RESULT)
         tables.blobs.put_owned((owner, parse(result).name), blob)
+    if key[3] != task.cache_key and (caller := caller_of(tables, task)) is not None:
+        unshare(ctx, tables, caller, Unshared.PER_BAGGAGE)
     task.cached_from = entry.source
     queue.cache_hits_total += 1
     enter_finished(ctx, tables, queue, task, COMPLETED)

@@ -30,6 +30,9 @@ class Unshared(StrEnum):
     OWN_ID = "task_id"
     FULL = "full"
     CLEARED = "cleared"
+    BAGGAGE = "baggage"
+    # The result is cached, but only for equal baggage. Any other reason replaces this one.
+    PER_BAGGAGE = "per_baggage"
 
 
 _TEXTS: Final[dict[str, str]] = {
@@ -40,9 +43,15 @@ _TEXTS: Final[dict[str, str]] = {
     Unshared.CHILD: "started work without waiting for it through ctx.call or ctx.start",
     Unshared.COMMIT: "committed nodes, signals, lock releases, or items that cannot be cached",
     Unshared.OWN_ID: "returned its own task ID",
+    Unshared.BAGGAGE: "read its baggage",
     Unshared.CLEARED: "may have started before the cache was cleared",
     Unshared.FULL: "returned a result that does not fit into the cache's share of the quota",
 }
+
+
+def is_cacheable(task: Task) -> bool:
+    """Return whether no reason keeps a task's result out of the cache so far."""
+    return task.unshared is None or task.unshared[0] == Unshared.PER_BAGGAGE
 
 
 def dependents(tables: TaskTables, task: Task) -> list[Task]:
@@ -50,7 +59,7 @@ def dependents(tables: TaskTables, task: Task) -> list[Task]:
     found: list[Task] = []
     above = task
     for _ in range(_MAX_DEPTH):
-        if above.cache_key and above.unshared is None:
+        if above.cache_key and is_cacheable(above):
             found.append(above)
         caller = caller_of(tables, above) if tables.family.links.size else None
         if caller is None:
@@ -72,7 +81,7 @@ def why_not_cached(task: Task) -> str:
     """Explain why a task with `cache_ms` stores no result, or return ""."""
     if task.options.cache_ms and not task.cache_key:
         return "it is a compensation or an exit handler, or takes too many results"
-    if task.unshared is None:
+    if task.unshared is None or is_cacheable(task):
         return ""
     reason, source = task.unshared
     who = "it" if source == task.serial else f"its descendant {task_id_of(source)}"

@@ -37,7 +37,8 @@ CandidateKey = tuple[str, str, str, bytes, int]
 
 class Entry(NamedTuple):
     """The result of the task `source`. `content` is the blob that the result points to, or 0.
-    `commit` has the facts and items of a workflow node. `labels` are the task's, for erasure."""
+    `commit` has the facts and items of a workflow node. `labels` are the task's, for erasure.
+    `code` identifies the function's source: see `coord.core.tasks.cache.scopes`."""
 
     source: int
     stored_ms: int
@@ -47,6 +48,7 @@ class Entry(NamedTuple):
     content: int
     commit: Commit | None
     labels: Labels = ()
+    code: str = ""
 
 
 def _no_review(ctx: Context, task: Task) -> None:
@@ -132,7 +134,7 @@ def values_of(entry: Entry) -> list[Value]:
 
 def entry_size(key: EntryKey, entry: Entry) -> int:
     """Return the bytes that an entry counts for in its queue."""
-    size = _ENTRY_BYTES + len(key[2]) + len(key[4]) + size_of(entry.result)
+    size = _ENTRY_BYTES + len(key[2]) + len(key[4]) + len(entry.code) + size_of(entry.result)
     if entry.labels:
         size += labels_size(entry.labels)
     if entry.commit is not None:
@@ -154,7 +156,9 @@ def _entry_row(key: EntryKey, entry: Entry) -> Row:
     if commit is not None:
         items = tuple([(item.payload, item.fairness_key) for item in commit.items])
         parts = (commit.facts, items, commit.items_in_result)
-    row = (*key, *entry[:-2], parts)
+    row = (*key, *entry[:-3], parts)
+    if entry.code:
+        return (*row, entry.labels, entry.code)
     return (*row, entry.labels) if entry.labels else row
 
 
@@ -168,7 +172,7 @@ def _entry_in(row: GivenRow) -> tuple[EntryKey, Entry]:
             items_in_result=items_in_result,
         )
     labels = labels_in_row(row[12]) if row[12:] else ()
-    entry = Entry(row[5], row[6], row[7], row[8], row[9], row[10], commit, labels)
+    entry = Entry(row[5], row[6], row[7], row[8], row[9], row[10], commit, labels, *row[13:])
     return (row[0], row[1], row[2], row[3], row[4]), entry
 
 

@@ -14,7 +14,12 @@ from coord.core.base.authors import refuse_task_token
 from coord.core.base.bounds import check_items, invalid, too_large, validate_name
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
-from coord.core.base.levels import CLEANUP_DELAY_LEVEL, EARLY_TASKS_LEVEL, TYPE_HANDLERS_LEVEL
+from coord.core.base.levels import (
+    CACHE_SCOPES_LEVEL,
+    CLEANUP_DELAY_LEVEL,
+    EARLY_TASKS_LEVEL,
+    TYPE_HANDLERS_LEVEL,
+)
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, session_required
@@ -259,6 +264,10 @@ def _without_definitions(command: DeclareTaskTypes) -> None:
     command.code = ""
 
 
+def _without_sources(command: DeclareTaskTypes) -> None:
+    command.types = tuple([one._replace(source="") for one in command.types])
+
+
 def _without_cleanup_delay(command: DeclareTaskTypes) -> None:
     types = command.types
     command.types = tuple(
@@ -282,6 +291,7 @@ DECLARE: Final = CommandSpec(
     trims=(
         Trim(TYPE_HANDLERS_LEVEL, _without_definitions, optional=True),
         Trim(CLEANUP_DELAY_LEVEL, _without_cleanup_delay),
+        Trim(CACHE_SCOPES_LEVEL, _without_sources, optional=True),
     ),
 )
 

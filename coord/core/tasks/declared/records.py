@@ -73,6 +73,7 @@ class TaskType(NamedTuple):
     result_schema: str = ""
     unlisted: bool = False
     definition: str = ""  # from TYPE_HANDLERS_LEVEL on
+    source: str = ""  # from CACHE_SCOPES_LEVEL on
 
     @property
     def has_options(self) -> bool:
@@ -133,7 +134,7 @@ def _type_row(one: TaskType) -> Row:
     needs = None if spec.needs is None else encode_needs(spec.needs)
     options = _tuples((scalars_of(spec), sorted(spec.labels.items()), needs))
     row = (one.name, options, _tuples(one.binding), *one[3:])
-    return row if one.definition else row[:-1]
+    return row if one.source else row[:-1] if one.definition else row[:-2]
 
 
 def _type_in(row: GivenRow) -> TaskType:

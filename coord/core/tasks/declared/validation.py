@@ -30,6 +30,7 @@ def check_type(one: TaskType) -> Rejected | None:
         validate_name("name", one.name)
         or validate_name("rate_limit", one.rate_limit, empty_allowed=True)
         or validate_name("definition", one.definition, empty_allowed=True)
+        or validate_name("source", one.source, empty_allowed=True)
         or check_spec(replace(one.options, queue=one.name))
         or _check_length("aliases", one.aliases, _MAX_NAMES)
         or _check_length("parameters", parameters, _MAX_NAMES)

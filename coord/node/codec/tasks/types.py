@@ -57,7 +57,7 @@ def _type_in(m: pb.TaskType) -> TaskType:
     options = [_option_in(one, bool(m.options.debounce_ms)) for one in m.from_arguments]
     binding = Binding(tuple(parameters), tuple(options))
     texts = m.rate_limit, m.description, m.payload_schema, m.result_schema
-    rest = *texts, m.unlisted, m.definition
+    rest = *texts, m.unlisted, m.definition, m.source
     return TaskType(m.name, spec_in(m.options), binding, tuple(m.aliases), *rest)
 
 
