@@ -1,8 +1,8 @@
 """A worker declares its task types, so that tasks that are submitted by name get their options.
 
 It first sends only a fingerprint, which is enough for all but the first worker of a build. A
-declaration belongs to a session, so it is repeated in each new one. A failure never stops the
-worker."""
+declaration belongs to a session, so it is repeated in each new one. The only failure that stops
+a worker is a conflict with another application, while the worker starts."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import Prerequisites, is_same_rate, limits_defined
 from agentnode.base.version import running_version
+from agentnode.errors import WorkerRefusedError
 from agentnode.handler.registry import Handler, Registry
 from agentnode.interpreter.functions import globals_of
 from coord.client import Client, InvalidArgumentError, NotFoundError, PermissionDeniedError, Rate
@@ -55,6 +56,8 @@ class TypeDeclarer:
 
     def __init__(self, client: Client, registry: Registry | None, queues: Sequence[str]) -> None:
         self.tried = asyncio.Event()  # the cluster has answered for each queue
+        self.refusal: WorkerRefusedError | None = None
+        self.admitted = asyncio.Event()  # the worker sets it; from then on, nothing refuses it
         self._client, self._registry, self._queues = client, registry, queues
         self._connected = asyncio.Event()
 
@@ -66,10 +69,10 @@ class TypeDeclarer:
         """Keep the types declared, until cancelled."""
         try:
             catalogs = await _catalogs(self._registry, self._queues) if self._registry else []
-            while catalogs:
+            while catalogs and self.refusal is None:
                 self._connected.clear()
                 waits = await asyncio.gather(*map(self._attempt, catalogs))
-                if _RETRY_S not in waits:  # otherwise a task could start without its options
+                if self.refusal or _RETRY_S not in waits:  # or a task could lack its options
                     self.tried.set()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(min(filter(None, waits), default=None)):
@@ -84,6 +87,7 @@ class TypeDeclarer:
         now_s = asyncio.get_running_loop().time
         try:
             session_id = await self._client.open_session()
+            catalog.request.exclusive = not self.admitted.is_set()
             if session_id != catalog.session_id:
                 _note_conflicts(catalog, await self._declare(catalog), now_s())
                 catalog.session_id = session_id
@@ -92,6 +96,9 @@ class TypeDeclarer:
                 _note_conflicts(catalog, reply, now_s())
         except CoordError as error:
             if is_worth_repeating(error):
+                return _RETRY_S
+            if error.reason == "TASK_TYPE_CONFLICT":
+                self.refusal = None if self.admitted.is_set() else WorkerRefusedError(str(error))
                 return _RETRY_S
             if catalog.refusal != error.reason:
                 catalog.refusal = error.reason
@@ -154,7 +161,7 @@ class TypeDeclarer:
 
 def _short(whole: pb.DeclareTaskTypesRequest) -> pb.DeclareTaskTypesRequest:
     return pb.DeclareTaskTypesRequest(
-        queue=whole.queue, fingerprint=whole.fingerprint, code=whole.code
+        queue=whole.queue, fingerprint=whole.fingerprint, code=whole.code, exclusive=whole.exclusive
     )
 
 

@@ -235,7 +235,9 @@ class Worker:
         await asyncio.wait(self._declaring, timeout=_DECLARE_S)
 
     async def _once_offered(self, job: Callable[[Client, _T], Awaitable[None]], given: _T) -> None:
-        """The offer tells the cluster which application a version belongs to."""
+        """The offer tells the cluster which application a version belongs to. A worker that is
+        refused must not store schedules or take messages."""
+        await self._types.admitted.wait()
         if self._version is not None:
             await self._offer.settled.wait()
         await job(cast(Client, self._client), given)
@@ -295,8 +297,9 @@ class Worker:
         for tried in self._types.tried, self._events.tried:
             if not tried.is_set():
                 await _first(tried.wait(), self._stop.wait(), timeout_s=limit_s)
-        if self._events.refusal is not None:
-            raise self._events.refusal
+        if (refusal := self._types.refusal or self._events.refusal) is not None:
+            raise refusal
+        self._types.admitted.set()
 
     async def _serve(self, services: ContextServices, offering: asyncio.Task[None]) -> None:
         async with self._work:

@@ -281,6 +281,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.DecideApprovalRequest.request_id": "The request that the person saw; 0 = the only pending one with this name.",
     "coord.v1.DecideRequest.by": "The approver's name. A secured cluster uses the authenticated user instead.",
     "coord.v1.DeclareTaskTypesRequest.code": "A hash of the types' definitions, which the fingerprint does not cover.",
+    "coord.v1.DeclareTaskTypesRequest.exclusive": "Fail with TASK_TYPE_CONFLICT if connected workers of another application have one of the types. Below feature level 15, it is ignored.",
     "coord.v1.DeclareTaskTypesRequest.fingerprint": "A hash that changes whenever the version or the types do.",
     "coord.v1.DeclareTaskTypesRequest.types": "May be omitted if the cluster knows the fingerprint.",
     "coord.v1.DeclareTaskTypesRequest.version": "The application version, if there is one.",

@@ -76,20 +76,22 @@ class TaskType(_message.Message):
     def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: _Optional[bool] = ..., definition: _Optional[str] = ..., source: _Optional[str] = ...) -> None: ...
 
 class DeclareTaskTypesRequest(_message.Message):
-    __slots__ = ("header", "queue", "version", "fingerprint", "types", "code")
+    __slots__ = ("header", "queue", "version", "fingerprint", "types", "code", "exclusive")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     TYPES_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
+    EXCLUSIVE_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     queue: str
     version: str
     fingerprint: str
     types: _containers.RepeatedCompositeFieldContainer[TaskType]
     code: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., version: _Optional[str] = ..., fingerprint: _Optional[str] = ..., types: _Optional[_Iterable[_Union[TaskType, _Mapping]]] = ..., code: _Optional[str] = ...) -> None: ...
+    exclusive: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., version: _Optional[str] = ..., fingerprint: _Optional[str] = ..., types: _Optional[_Iterable[_Union[TaskType, _Mapping]]] = ..., code: _Optional[str] = ..., exclusive: _Optional[bool] = ...) -> None: ...
 
 class TaskTypeConflict(_message.Message):
     __slots__ = ("name", "definitions")

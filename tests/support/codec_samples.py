@@ -1538,10 +1538,12 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     returned = task_pb2.ReleaseRequest(header=HEADER)
     returned.items.add(task_id="t1", fencing_token=2, cause="PAYLOAD")
     first += [(K.RELEASE_TASKS, returned, ReleaseTasks([ReleaseItem("t1", 2, cause="PAYLOAD")]))]
-    coded = task_type_pb2.DeclareTaskTypesRequest(header=HEADER, queue="q", code="c")
+    coded = task_type_pb2.DeclareTaskTypesRequest(
+        header=HEADER, queue="q", code="c", exclusive=True
+    )
     coded.types.add(name="t", definition="m:t@1", source="s")
     defined = declared.TaskType("t", TaskSpec("", b""), definition="m:t@1", source="s")
-    first += [(K.DECLARE_TASK_TYPES, coded, DeclareTaskTypes("q", "", "", (defined,), "c"))]
+    first += [(K.DECLARE_TASK_TYPES, coded, DeclareTaskTypes("q", "", "", (defined,), "c", True))]
     paused = task_pb2.HeartbeatRequest(header=HEADER)
     paused.items.add(task_id="t1", fencing_token=2, paused_ms=7)
     first += [(K.HEARTBEAT_TASKS, paused, HeartbeatTasks([HeartbeatItem("t1", 2, paused_ms=7)]))]

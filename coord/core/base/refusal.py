@@ -23,6 +23,7 @@ class Reason(StrEnum):
     TASK_NOT_FINISHED = "TASK_NOT_FINISHED"
     TASK_CLEANED_UP = "TASK_CLEANED_UP"
     TASK_NOT_RESOLVABLE = "TASK_NOT_RESOLVABLE"
+    TASK_TYPE_CONFLICT = "TASK_TYPE_CONFLICT"  # another application has declared it
     STALE_FENCING_TOKEN = "STALE_FENCING_TOKEN"  # metadata: current (0 = not held)
     QUEUE_NOT_FOUND = "QUEUE_NOT_FOUND"
     QUEUE_NOT_EMPTY = "QUEUE_NOT_EMPTY"  # metadata: unfinished

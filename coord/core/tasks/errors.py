@@ -56,6 +56,22 @@ def _task_not_claimed(values: Values) -> str:
     return f"task {task_id} is {state} and was never claimed with token {token}"
 
 
+def type_conflict(queue: str, kind: str, own: str, other: str) -> Rejected:
+    """`own` and `other` are the two handlers, as MODULE:FUNCTION."""
+    return refuse(
+        Reason.TASK_TYPE_CONFLICT, ("other", other), ("own", own), ("queue", queue), ("type", kind)
+    )
+
+
+def _type_conflict(values: Values) -> str:
+    return (
+        f"task type {values['type']!a} in queue {values['queue']!a} is handled by {values['own']!a}"
+        f" here, and by {values['other']!a} on workers of another application, so each would run"
+        " the other's tasks. Give each application its own queue with Agent(queue=...). If this is"
+        " a deploy of the same application, stop its old workers first"
+    )
+
+
 def task_finished(task: Task) -> Rejected:
     return refuse(Reason.TASK_FINISHED, ("state", task.state.name), ("task_id", task.task_id))
 
@@ -263,6 +279,7 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     Reason.TASK_FINISHED: _task_finished,
     Reason.TASK_NOT_FINISHED: _task_not_finished,
     Reason.TASK_CLEANED_UP: _task_cleaned_up,
+    Reason.TASK_TYPE_CONFLICT: _type_conflict,
     Reason.QUEUE_NOT_FOUND: _queue_not_found,
     Reason.QUEUE_NOT_EMPTY: _queue_not_empty,
     Reason.QUEUE_BEING_DELETED: _queue_being_deleted,

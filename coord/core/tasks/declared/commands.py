@@ -18,6 +18,7 @@ from coord.core.base.levels import (
     CACHE_SCOPES_LEVEL,
     CLEANUP_DELAY_LEVEL,
     EARLY_TASKS_LEVEL,
+    EXCLUSIVE_TYPES_LEVEL,
     TYPE_HANDLERS_LEVEL,
 )
 from coord.core.base.limits import LIMITS, Limits
@@ -29,7 +30,8 @@ from coord.core.domain import Chore, CommandSpec, Domain, Holding, Trim, under_w
 from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
 from coord.core.tasks.declared.catching_up import catch_up
-from coord.core.tasks.declared.records import Catalog, TaskType, size_of_types
+from coord.core.tasks.declared.conflicts import refuse_other_application
+from coord.core.tasks.declared.records import Catalog, CatalogKey, TaskType, size_of_types
 from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerKey, precedence
 from coord.core.tasks.declared.validation import check_type
 from coord.core.tasks.records import task_id_of
@@ -65,6 +67,7 @@ class DeclareTaskTypes:
     fingerprint: str
     types: tuple[TaskType, ...] = ()
     code: str = ""
+    exclusive: bool = False
 
     @property
     def build(self) -> str:
@@ -105,6 +108,8 @@ def _declare(
     key, declarer = (*queue, command.build), (ctx.session_id, command.queue)
     if declared.declarers.get(declarer) == key:
         return TypesDeclared(declared=True)
+    if command.exclusive and (refused := _refuse_conflict(declared, key, command)):
+        return refused
     earlier: tuple[str, ...] = ()
     if key not in declared.catalogs:
         if not command.types:
@@ -130,6 +135,13 @@ def _declare(
             if not one.workers and _supersedes(ctx, tables, catalog, one):
                 declared.remove(one)
     return TypesDeclared(declared=True, earlier_task_ids=earlier)
+
+
+def _refuse_conflict(
+    declared: Declarations, key: CatalogKey, command: DeclareTaskTypes
+) -> Rejected | None:
+    types = (declared.catalogs.get(key) or command).types
+    return refuse_other_application(command.queue, types, declared.ranked.get(key[:2], []))
 
 
 def _withdraw(ctx: Context, tables: TypeTables, declarer: DeclarerKey, why: SessionEnd) -> None:
@@ -268,6 +280,10 @@ def _without_sources(command: DeclareTaskTypes) -> None:
     command.types = tuple([one._replace(source="") for one in command.types])
 
 
+def _without_exclusion(command: DeclareTaskTypes) -> None:
+    command.exclusive = False
+
+
 def _without_cleanup_delay(command: DeclareTaskTypes) -> None:
     types = command.types
     command.types = tuple(
@@ -292,6 +308,7 @@ DECLARE: Final = CommandSpec(
         Trim(TYPE_HANDLERS_LEVEL, _without_definitions, optional=True),
         Trim(CLEANUP_DELAY_LEVEL, _without_cleanup_delay),
         Trim(CACHE_SCOPES_LEVEL, _without_sources, optional=True),
+        Trim(EXCLUSIVE_TYPES_LEVEL, _without_exclusion, optional=True),
     ),
 )
 

@@ -1,14 +1,16 @@
 """Finds task types that two applications seem to have in one queue.
 
-The evidence is never certain. A deploy may move and edit a function, and two programs may serve one
-type on purpose. So a conflict is only reported, and changes nothing."""
+A deploy may move and edit a function, and two programs may serve one type on purpose. So a worker
+is refused only if all the evidence comes together. Other conflicts are only reported."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from coord.common.records import NamedTuple
-from coord.core.tasks.declared.records import Catalog, CatalogKey
+from coord.core.base.refusal import Rejected
+from coord.core.tasks.declared.records import Catalog, CatalogKey, TaskType
+from coord.core.tasks.errors import type_conflict
 
 _ROLLOUT_MS: Final = 30 * 60_000
 
@@ -33,7 +35,7 @@ def conflicts_in(catalogs: list[Catalog], now_ms: int) -> Conflicts:
                 continue
             pair = other.key, catalog.key
             if pair not in diverge:
-                diverge[pair] = _has_more(catalog, other) and _has_more(other, catalog)
+                diverge[pair] = _diverge(catalog.types, other.types)
             left_ms = max(catalog.seen_ms, other.seen_ms) + _ROLLOUT_MS - now_ms
             # Versions are meant to run side by side, for as long as their runs last.
             is_unexplained = catalog.version == other.version
@@ -46,13 +48,38 @@ def conflicts_in(catalogs: list[Catalog], now_ms: int) -> Conflicts:
     return Conflicts({name: sorted(set(found[name])) for name in sorted(found)}, recheck_ms)
 
 
+def refuse_other_application(
+    queue: str, types: tuple[TaskType, ...], catalogs: list[Catalog]
+) -> Rejected | None:
+    """Refuse types if a catalog with workers has one of them in another module and with other code,
+    and each side has a type that the other lacks."""
+    own = {one.name: one.definition for one in types if one.definition and not one.unlisted}
+    for catalog in [one for one in catalogs if one.workers and _diverge(types, one.types)]:
+        for one in [one for one in catalog.types if one.definition and not one.unlisted]:
+            pair = own.get(one.name, one.definition), one.definition
+            if _is_edited(*pair) and _is_moved(*pair):
+                return type_conflict(queue, one.name, *[at.rpartition("@")[0] for at in pair])
+    return None
+
+
 def _are_unrelated(first: str, second: str, types_diverge: bool) -> bool:
     """Return whether two definitions differ by more than an edit or a move."""
-    is_edited = first.rpartition("@")[2] != second.rpartition("@")[2]
-    return is_edited and (types_diverge or first.partition(":")[0] != second.partition(":")[0])
+    return _is_edited(first, second) and (types_diverge or _is_moved(first, second))
 
 
-def _has_more(catalog: Catalog, other: Catalog) -> bool:
-    """Return whether a catalog has a type that the other knows under none of its names."""
-    known = other.by_name.keys() - {""}
-    return True in [known.isdisjoint((one.name, *one.aliases)) for one in catalog.types]
+def _is_edited(first: str, second: str) -> bool:
+    return first.rpartition("@")[2] != second.rpartition("@")[2]
+
+
+def _is_moved(first: str, second: str) -> bool:
+    return first.partition(":")[0] != second.partition(":")[0]
+
+
+def _diverge(first: tuple[TaskType, ...], second: tuple[TaskType, ...]) -> bool:
+    return _has_more(first, second) and _has_more(second, first)
+
+
+def _has_more(types: tuple[TaskType, ...], others: tuple[TaskType, ...]) -> bool:
+    """Return whether one of the types is among the others under none of its names."""
+    known = {name for one in others for name in (one.name, *one.aliases) if name}
+    return True in [known.isdisjoint((one.name, *one.aliases)) for one in types]

@@ -34,7 +34,7 @@ class TaskTypeKind(Kind):
 
 def _declare(m: pb.DeclareTaskTypesRequest) -> DeclareTaskTypes:
     types = tuple(map(_type_in, m.types))
-    return DeclareTaskTypes(m.queue, m.version, m.fingerprint, types, m.code)
+    return DeclareTaskTypes(m.queue, m.version, m.fingerprint, types, m.code, m.exclusive)
 
 
 def _declared(
