@@ -35,9 +35,12 @@ def is_outdated(tables: TaskTables, key: EntryKey, entry: Entry) -> bool:
     catalog has the version of a pinned release's entry, whose key already names its code."""
     for catalog in tables.declared.ranked.get((key[0], key[1]), ()):
         if catalog.version == key[4] and key[2] in catalog.by_name:
-            # A worker that declares nothing may have replaced those of an idle catalog.
-            is_comparable = bool(entry.code or catalog.workers)
-            return is_comparable and entry.code != _code_of(catalog.by_name[key[2]])
+            declared = catalog.by_name[key[2]]
+            if entry.code:
+                return entry.code != _code_of(declared)
+            # The entry predates CACHE_SCOPES_LEVEL, or its worker declares nothing. It serves
+            # until a worker is connected that has declared its source since then.
+            return bool(catalog.workers and declared.source)
     return False
 
 
