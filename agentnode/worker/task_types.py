@@ -1,8 +1,8 @@
 """A worker declares its task types, so that tasks that are submitted by name get their options.
 
 It first sends only a fingerprint, which is enough for all but the first worker of a build. A
-declaration belongs to a session, so it is repeated in each new one. A failure never stops the
-worker."""
+declaration belongs to a session, so it is repeated in each new one. The only failure that stops
+a worker is a conflict with another application, while the worker starts."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import contextlib
 import hashlib
 import inspect
 import re
+import textwrap
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from math import inf
@@ -22,6 +23,7 @@ from agentnode.base.declared_limits import define_limit
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.base.prerequisites import Prerequisites, limits_of
+from agentnode.errors import WorkerRefusedError
 from agentnode.handler.registry import Handler, Registry
 from agentnode.interpreter.functions import globals_of
 from agentnode.worker.application import application_of
@@ -58,6 +60,8 @@ class TypeDeclarer:
 
     def __init__(self, client: Client, registry: Registry | None, queues: Sequence[str]) -> None:
         self.tried = asyncio.Event()  # the cluster has answered for each queue
+        self.refusal: WorkerRefusedError | None = None
+        self.admitted = asyncio.Event()  # the worker sets it; from then on, nothing refuses it
         self._client, self._registry, self._queues = client, registry, queues
         self._connected = asyncio.Event()
 
@@ -69,10 +73,10 @@ class TypeDeclarer:
         """Keep the types declared, until cancelled."""
         try:
             catalogs = await _catalogs(self._registry, self._queues) if self._registry else []
-            while catalogs:
+            while catalogs and self.refusal is None:
                 self._connected.clear()
                 waits = await asyncio.gather(*map(self._attempt, catalogs))
-                if _RETRY_S not in waits:  # otherwise a task could start without its options
+                if self.refusal or _RETRY_S not in waits:  # or a task could lack its options
                     self.tried.set()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(min(filter(None, waits), default=None)):
@@ -87,6 +91,7 @@ class TypeDeclarer:
         now_s = asyncio.get_running_loop().time
         try:
             session_id = await self._client.open_session()
+            catalog.request.exclusive = not self.admitted.is_set()
             if session_id != catalog.session_id:
                 _note_conflicts(catalog, await self._declare(catalog), now_s())
                 catalog.session_id = session_id
@@ -95,6 +100,9 @@ class TypeDeclarer:
                 _note_conflicts(catalog, reply, now_s())
         except CoordError as error:
             if is_worth_repeating(error):
+                return _RETRY_S
+            if error.reason == "TASK_TYPE_CONFLICT":
+                self.refusal = None if self.admitted.is_set() else WorkerRefusedError(str(error))
                 return _RETRY_S
             if catalog.refusal != error.reason:
                 catalog.refusal = error.reason
@@ -166,6 +174,7 @@ def _short(whole: pb.DeclareTaskTypesRequest) -> pb.DeclareTaskTypesRequest:
         schedules=whole.schedules,
         rates=whole.rates,
         budgets=whole.budgets,
+        exclusive=whole.exclusive,
     )
 
 
@@ -207,7 +216,7 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
     declared, definitions = [], []
     for handler in registry:
         declared.append((handler, _declaration(handler)))
-        definitions.append(_definition(handler))
+        definitions.append((_definition(handler), _source(handler)))
         await asyncio.sleep(0)  # a schema can take milliseconds
     catalogs, usual = [], registry.queues
     budgets = {name: one for name, one in registry._budgets.items() if one is not None}
@@ -228,8 +237,8 @@ async def _catalogs(registry: Registry, queues: Sequence[str]) -> list[_Catalog]
         content = request.SerializeToString(deterministic=True) + repr(rates).encode()
         # The code is separate, so that an edit alone is a restart to `define_limit`.
         request.fingerprint, request.code = _hash(content), _hash(repr(definitions).encode())
-        for own, definition in zip(request.types, definitions, strict=True):
-            own.definition = definition
+        for own, (definition, source) in zip(request.types, definitions, strict=True):
+            own.definition, own.source = definition, source
         limits = limits_of(Prerequisites(rates=rates, budgets=budgets))
         if application_of(registry):  # a script does not replace the values of connected workers
             _list_limits(request, limits)
@@ -263,6 +272,16 @@ def _definition(handler: Handler) -> str:
         return ""
     text = "".join(source.split()).encode(errors="replace")
     return f"{ascii(place)[1:-1][:_MAX_PLACE_CHARS]}@{_hash(text)[:8]}"
+
+
+def _source(handler: Handler) -> str:
+    """Return a hash of the function's source, or "". Unlike a definition, it covers indentation
+    and the spaces in strings, and needs no file."""
+    try:
+        source = textwrap.dedent(inspect.getsource(handler.function))
+    except Exception:  # as in `_definition`
+        return ""
+    return _hash(source.encode(errors="replace"))
 
 
 def _declaration(handler: Handler) -> Declaration:

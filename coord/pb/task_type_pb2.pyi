@@ -49,7 +49,7 @@ class ArgumentOption(_message.Message):
     def __init__(self, option: _Optional[str] = ..., path: _Optional[_Iterable[_Union[ArgumentStep, _Mapping]]] = ..., is_uuid: _Optional[bool] = ..., spellings: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class TaskType(_message.Message):
-    __slots__ = ("name", "aliases", "description", "payload_schema", "result_schema", "options", "parameters", "from_arguments", "rate_limit", "unlisted", "definition")
+    __slots__ = ("name", "aliases", "description", "payload_schema", "result_schema", "options", "parameters", "from_arguments", "rate_limit", "unlisted", "definition", "source")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ALIASES_FIELD_NUMBER: _ClassVar[int]
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
@@ -61,6 +61,7 @@ class TaskType(_message.Message):
     RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     UNLISTED_FIELD_NUMBER: _ClassVar[int]
     DEFINITION_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
     name: str
     aliases: _containers.RepeatedScalarFieldContainer[str]
     description: str
@@ -72,10 +73,11 @@ class TaskType(_message.Message):
     rate_limit: str
     unlisted: bool
     definition: str
-    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: _Optional[bool] = ..., definition: _Optional[str] = ...) -> None: ...
+    source: str
+    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: _Optional[bool] = ..., definition: _Optional[str] = ..., source: _Optional[str] = ...) -> None: ...
 
 class DeclareTaskTypesRequest(_message.Message):
-    __slots__ = ("header", "queue", "version", "fingerprint", "types", "code", "application", "schedules", "rates", "budgets")
+    __slots__ = ("header", "queue", "version", "fingerprint", "types", "code", "exclusive", "application", "schedules", "rates", "budgets")
     class RatesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -96,6 +98,7 @@ class DeclareTaskTypesRequest(_message.Message):
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     TYPES_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
+    EXCLUSIVE_FIELD_NUMBER: _ClassVar[int]
     APPLICATION_FIELD_NUMBER: _ClassVar[int]
     SCHEDULES_FIELD_NUMBER: _ClassVar[int]
     RATES_FIELD_NUMBER: _ClassVar[int]
@@ -106,11 +109,12 @@ class DeclareTaskTypesRequest(_message.Message):
     fingerprint: str
     types: _containers.RepeatedCompositeFieldContainer[TaskType]
     code: str
+    exclusive: bool
     application: str
     schedules: _containers.RepeatedScalarFieldContainer[str]
     rates: _containers.MessageMap[str, _scheduling_pb2.Rate]
     budgets: _containers.MessageMap[str, _scheduling_pb2.Budget]
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., version: _Optional[str] = ..., fingerprint: _Optional[str] = ..., types: _Optional[_Iterable[_Union[TaskType, _Mapping]]] = ..., code: _Optional[str] = ..., application: _Optional[str] = ..., schedules: _Optional[_Iterable[str]] = ..., rates: _Optional[_Mapping[str, _scheduling_pb2.Rate]] = ..., budgets: _Optional[_Mapping[str, _scheduling_pb2.Budget]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., version: _Optional[str] = ..., fingerprint: _Optional[str] = ..., types: _Optional[_Iterable[_Union[TaskType, _Mapping]]] = ..., code: _Optional[str] = ..., exclusive: _Optional[bool] = ..., application: _Optional[str] = ..., schedules: _Optional[_Iterable[str]] = ..., rates: _Optional[_Mapping[str, _scheduling_pb2.Rate]] = ..., budgets: _Optional[_Mapping[str, _scheduling_pb2.Budget]] = ...) -> None: ...
 
 class TaskTypeConflict(_message.Message):
     __slots__ = ("name", "definitions")

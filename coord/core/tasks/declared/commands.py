@@ -16,8 +16,10 @@ from coord.core.base.bounds import check_items, invalid, too_large, validate_nam
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.levels import (
+    CACHE_SCOPES_LEVEL,
     CLEANUP_DELAY_LEVEL,
     EARLY_TASKS_LEVEL,
+    EXCLUSIVE_TYPES_LEVEL,
     FOLLOW_CODE_LEVEL,
     TYPE_HANDLERS_LEVEL,
 )
@@ -33,6 +35,7 @@ from coord.core.scheduling.mentions import Mention, Mentions
 from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
 from coord.core.tasks.declared.catching_up import catch_up
+from coord.core.tasks.declared.conflicts import refuse_other_application
 from coord.core.tasks.declared.records import Catalog, TaskType, size_of_code, size_of_types
 from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerKey, precedence
 from coord.core.tasks.declared.validation import check_type
@@ -70,6 +73,7 @@ class DeclareTaskTypes:
     fingerprint: str
     types: tuple[TaskType, ...] = ()
     code: str = ""
+    exclusive: bool = False
     application: str = field(default="", hash=False)
     schedules: tuple[str, ...] = field(default=(), hash=False)
     limits: tuple[Mention, ...] = field(default=(), hash=False)
@@ -133,6 +137,8 @@ def _declare(
     key, declarer = (*queue, command.build), (ctx.session_id, command.queue)
     if declared.declarers.get(declarer) == key:
         return TypesDeclared(declared=True)
+    if command.exclusive and (refused := _refuse_conflict(declared, key, command)):
+        return refused
     earlier: tuple[str, ...] = ()
     if key not in declared.catalogs:
         if not command.types:
@@ -163,6 +169,13 @@ def _declare(
             if not one.workers and _supersedes(ctx, tables, catalog, one):
                 declared.remove(one)
     return TypesDeclared(declared=True, earlier_task_ids=earlier)
+
+
+def _refuse_conflict(
+    declared: Declarations, key: CatalogKey, command: DeclareTaskTypes
+) -> Rejected | None:
+    types = (declared.catalogs.get(key) or command).types
+    return refuse_other_application(command.queue, types, declared.ranked.get(key[:2], []))
 
 
 def _withdraw(ctx: Context, tables: TypeTables, declarer: DeclarerKey, why: SessionEnd) -> None:
@@ -308,6 +321,14 @@ def _without_definitions(command: DeclareTaskTypes) -> None:
     command.code = ""
 
 
+def _without_sources(command: DeclareTaskTypes) -> None:
+    command.types = tuple([one._replace(source="") for one in command.types])
+
+
+def _without_exclusion(command: DeclareTaskTypes) -> None:
+    command.exclusive = False
+
+
 def _without_cleanup_delay(command: DeclareTaskTypes) -> None:
     types = command.types
     command.types = tuple(
@@ -336,6 +357,8 @@ DECLARE: Final = CommandSpec(
         Trim(TYPE_HANDLERS_LEVEL, _without_definitions, optional=True),
         Trim(CLEANUP_DELAY_LEVEL, _without_cleanup_delay),
         Trim(FOLLOW_CODE_LEVEL, _without_mentions, optional=True),
+        Trim(CACHE_SCOPES_LEVEL, _without_sources, optional=True),
+        Trim(EXCLUSIVE_TYPES_LEVEL, _without_exclusion, optional=True),
     ),
 )
 

@@ -39,7 +39,7 @@ def _declare(m: pb.DeclareTaskTypesRequest) -> DeclareTaskTypes:
     for name, b in m.budgets.items():
         limits.append((name, budget_numbers(b.amount, b.period_ms, b.monthly, b.time_zone, b.hard)))
     listed = m.application, tuple(m.schedules), tuple(sorted(limits))
-    return DeclareTaskTypes(m.queue, m.version, m.fingerprint, types, m.code, *listed)
+    return DeclareTaskTypes(m.queue, m.version, m.fingerprint, types, m.code, m.exclusive, *listed)
 
 
 def _declared(
@@ -62,7 +62,7 @@ def _type_in(m: pb.TaskType) -> TaskType:
     options = [_option_in(one, bool(m.options.debounce_ms)) for one in m.from_arguments]
     binding = Binding(tuple(parameters), tuple(options))
     texts = m.rate_limit, m.description, m.payload_schema, m.result_schema
-    rest = *texts, m.unlisted, m.definition
+    rest = *texts, m.unlisted, m.definition, m.source
     return TaskType(m.name, spec_in(m.options), binding, tuple(m.aliases), *rest)
 
 
