@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from importlib.machinery import ModuleSpec, PathFinder
+from importlib.util import spec_from_file_location
 from itertools import pairwise
 from pathlib import Path
 from types import ModuleType
@@ -31,6 +32,10 @@ from agentnode.runners.loading import load_registry
 
 _JSON_PATH: Final = re.compile(rb'(?<!\\)"/(?:[^"\\]|\\u)*"')
 _READ_ONLY: Final = "the files of a release are read-only: list data folders in .coordignore"
+_NOT_IN_RELEASE: Final = (
+    "module {!r} is not part of this release. Name it in an import statement, deploy, and give the"
+    " run that code with `coord task retry ID --latest`"
+)
 _WRITES: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
 # How many of the first arguments of each audit event are paths that it may change.
 _CHANGED: Final = {"os.rename": 2} | dict.fromkeys(
@@ -39,12 +44,14 @@ _CHANGED: Final = {"os.rename": 2} | dict.fromkeys(
 
 
 class _WithoutNewerCode:
-    """An import hook that hides the modules of the current application, which are in `places`. Its
-    folder may also contain libraries, and coord itself. The release's own modules come first, even
-    if it adds folders to `sys.path`."""
+    """An import hook that hides the modules of the current application. Its folder may also contain
+    libraries, and coord itself. The release's own modules come first, even if it adds folders to
+    `sys.path`."""
 
-    def __init__(self, source: Path, roots: Sequence[Path], places: Sequence[Path]) -> None:
-        self._source, self._roots, self._places = source, roots, places
+    def __init__(self, source: Path, roots: Sequence[Path], plan: dict[str, Any]) -> None:
+        self._source, self._roots, self._places = source, roots, [*map(Path, plan["newer"])]
+        self._copies: dict[str, str] = dict(plan["copies"])
+        self._cwd = Path.cwd() if plan["hides_cwd"] else None
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
@@ -57,7 +64,9 @@ class _WithoutNewerCode:
         finders = [one for one in sys.meta_path if one is not self and hasattr(one, "find_spec")]
         spec = next(filter(None, (one.find_spec(name, path, target) for one in finders)), None)
         if spec is not None and spec.has_location and self._is_newer(name, Path(str(spec.origin))):
-            raise ModuleNotFoundError(f"module {name!r} is not part of this release", name=name)
+            if copy := self._copies.get(os.path.realpath(str(spec.origin))):
+                return spec_from_file_location(name, copy)
+            raise ModuleNotFoundError(_NOT_IN_RELEASE.format(name), name=name)
         return spec
 
     def _is_newer(self, name: str, file: Path) -> bool:
@@ -67,6 +76,8 @@ class _WithoutNewerCode:
         if file.is_relative_to(self._source):
             return False
         root = file.parents[min(name.count(".") + (file.stem == "__init__"), len(file.parents) - 1)]
+        if root == self._cwd and not is_installed(root, name):
+            return True
         return any(
             file.is_relative_to(one) and (one.parent == root or not is_installed(root, name))
             for one in self._places
@@ -139,7 +150,7 @@ def load_release(folder_name: str) -> Registry:
     if plan["origins"]:
         _translate_paths(folder, plan["origins"], [*plan["copies"].values()])
     sys.path[:0] = [*map(str, roots), str(Path.cwd())]
-    sys.meta_path.insert(0, _WithoutNewerCode(folder / SOURCE, roots, [*map(Path, plan["newer"])]))
+    sys.meta_path.insert(0, _WithoutNewerCode(folder / SOURCE, roots, plan))
     sys.addaudithook(partial(_warn_of_newer_files, plan["copies"]))
     if os.geteuid() == 0:
         sys.addaudithook(partial(_forbid_writes, folder / SOURCE))

@@ -1,4 +1,7 @@
-"""The files of a pinned release: the application's whole project, without secrets and data."""
+"""The files of a pinned release: the application's whole project, without secrets and data.
+
+A project that is too large, or whose folder is shared with unrelated files, is *narrowed* to the
+entry module's folder and the files that the source imports or names."""
 
 from __future__ import annotations
 
@@ -7,11 +10,14 @@ import os
 import re
 import subprocess
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
 from agentnode.base.logs import get_logger
 from agentnode.errors import LoadError
+from agentnode.releases.archive import MAX_FILES, MAX_SOURCE_BYTES
+from agentnode.releases.sensitive import has_secret_name, is_shared, secret_in
 from agentnode.releases.source import Source, is_installed, is_library_root
 from coord.client.files.ignore import Ignore
 from coord.common.textfiles import encoding_of, read_text
@@ -21,16 +27,6 @@ _SNIFFED_BYTES: Final = 1 << 20
 _GIT_TIMEOUT_S: Final = 60
 # Git sets these for its hooks, from which a deploy may start the worker.
 _GIT_LOCATION: Final = re.compile("GIT_(INDEX_FILE|COMMON_DIR|OBJECT_DIRECTORY)")
-_SECRET: Final = re.compile(
-    r"(.*\.)?env(rc)?(?<!^env)|\.env[-_.].*|\.(netrc|npmrc|pypirc|pgpass|ssh|aws|kube|docker|gnupg)"
-    r"|.*\.(key|token|p12|pfx|jks|keystore|ppk|(env|tfstate)(~|\.bak|\.backup|\.old)?)"
-    r"|((api|access|auth|db|private|secret)[-_]?)?(key|token|password)(\.txt)?"
-    r"|client_secret.*\.json|\.htpasswd|\.dev\.vars|kubeconfig"
-    r"|\.\..*"  # Kubernetes keeps the files of a mounted Secret in such a folder
-    r"|(?!.*\.(py|sh|js|ts|sql)$)(.*[-_.])?((secret|credential)s?(\..*)?|(key|token)s?\.\w+)",
-    re.IGNORECASE,
-)
-_PRIVATE_KEY: Final = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\s|\\[rn])")
 _FOLDER_LINE: Final = re.compile(r"/?((\.?\w[\w .-]*/)+)\*{0,2}\s*")
 _DATABASE: Final = re.compile(r".*\.(db|sqlite3?|duckdb)([-.](wal|shm|journal))?", re.IGNORECASE)
 _GENERATED: Final = re.compile(
@@ -38,22 +34,56 @@ _GENERATED: Final = re.compile(
 )
 
 
+class _TooLargeError(Exception):
+    """The whole project exceeds the limits of a release."""
+
+
 class Project:
     """`files` maps the paths in a release to those on disk, and `left_out` has the reason for each
     other path. Both are relative to `top`, as are the `roots` from which Python imports."""
 
     def __init__(self, source: Source) -> None:
+        self._source = source
+        roots, entry = [one.resolve() for one in source.roots], next(iter(source.files))
+        self.top, tracked = _locate(roots[0], entry)
+        self.is_shared = is_shared(self.top)
+        self._docker = Ignore([*_docker_patterns(self.top)])
+        self._entry_folder = (roots[0] / entry).parent
+        self._needed: set[Path] | None = None  # with their folders, if the project is narrowed
+        if self.is_shared and self.top.name:
+            self._narrow(roots, tracked, f"{self.top} has more than this project")
+        else:
+            try:
+                self._collect(roots, tracked)
+            except _TooLargeError:
+                self._narrow(roots, tracked, "the whole project is too large")
+
+    def is_live_code(self, path: Path) -> bool:
+        """Return whether the user has asked that earlier releases run a file's current version."""
+        name = path.relative_to(self.top).as_posix() if path.is_relative_to(self.top) else ""
+        return self.left_out.get(name) == IGNORE_FILE
+
+    def _narrow(self, roots: Sequence[Path], tracked: set[str] | None, why: str) -> None:
+        source = self._source
+        needed = [
+            root / name
+            for given, root in zip(source.roots, roots, strict=True)
+            for name, path in source.files.items()
+            if path == given / name and (name in source.importable or path.suffix != ".py")
+        ]
+        self._needed = {one for path in needed for one in (path, *path.parents)}
+        self._collect(roots, tracked)
+        self.left_out["all other files"] = why
+
+    def _collect(self, roots: Sequence[Path], tracked: set[str] | None) -> None:
         self.files: dict[str, Path] = {}
         self.left_out: dict[str, str] = {}
-        roots = [one.resolve() for one in source.roots]
-        self.top, self._tracked = _locate(roots[0], next(iter(source.files)))
         self.data_folders: list[Path] = []  # that IGNORE_FILE names, whether or not they exist
         self._exclusions: list[str] = []
-        self._excluded = Ignore(())
-        self._docker = Ignore([*_docker_patterns(self.top)])
+        self._excluded, self._tracked, self._bytes = Ignore(()), tracked, 0
         if self.top.name:  # never the whole file system
             self._walk(self.top, "", [])
-        self._tracked = None
+        self._tracked, source, imported = None, self._source, {}
         self.roots: list[str] = []
         self.origins = {".": str(self.top)}
         for given, root in zip(source.roots, roots, strict=True):
@@ -70,9 +100,27 @@ class Project:
             for package in () if is_inside else {one.split("/")[0] for one in names if "/" in one}:
                 self._walk(root / package, f"{place}/{package}/", [])
             for name in names:
-                if name in source.imported or not is_inside:
+                if name in source.imported:
+                    imported[(place / name).as_posix()] = root / name
+                elif not (is_inside or has_secret_name(root / name)) and self._is_in_scope(root / name):
                     self.files[(place / name).as_posix()] = root / name
-                    self.left_out.pop((place / name).as_posix(), None)
+        for name in sorted(self.files.keys() - imported.keys()):
+            if secret := secret_in(self.files[name]):
+                del self.files[name]
+                self.left_out[name] = secret
+        self.files |= imported
+        self.left_out = {name: why for name, why in self.left_out.items() if name not in self.files}
+
+    def _is_in_scope(self, path: Path) -> bool:
+        if self._needed is None or path in self._needed:
+            return True
+        if path.is_relative_to(self._entry_folder) and self._has_own_folder:
+            return True
+        return path.name in self._source.names and not (self.is_shared and path.name[0] == ".")
+
+    @cached_property
+    def _has_own_folder(self) -> bool:
+        return not is_shared(self._entry_folder)
 
     def _walk(self, folder: Path, prefix: str, patterns: Sequence[str]) -> None:
         if self._tracked is None:
@@ -83,7 +131,7 @@ class Project:
             named = filter(None, map(_FOLDER_LINE.fullmatch, lines))
             self.data_folders += [folder / one[1] for one in named]
         ignored = Ignore(patterns)
-        for path in sorted(folder.iterdir()):
+        for path in sorted(filter(self._is_in_scope, folder.iterdir())):
             name = prefix + path.name
             if reason := self._objection(path, name, ignored):
                 self.left_out[name] = reason
@@ -91,14 +139,18 @@ class Project:
                 self._walk(path, f"{name}/", patterns)
             else:
                 self.files[name] = path
+                self._bytes += path.stat().st_size
+                is_too_large = self._bytes > MAX_SOURCE_BYTES or len(self.files) > MAX_FILES
+                if is_too_large and self._needed is None:
+                    raise _TooLargeError
 
     def _objection(self, path: Path, name: str, ignored: Ignore) -> str:
         """Return why a file or a folder stays out, or ""."""
         if path.is_symlink() or not ((is_folder := path.is_dir()) or path.is_file()):
             return "link or special file"
-        if _SECRET.fullmatch(path.name):
+        if has_secret_name(path):
             return "its name suggests a secret"
-        if self._excluded.matches(name, is_folder):
+        if self._exclusions and self._excluded.matches(name, is_folder):
             return IGNORE_FILE
         if self._tracked is not None:
             if name not in self._tracked:
@@ -115,12 +167,10 @@ class Project:
             return "database"
         with path.open("rb") as file:
             start = file.read(_SNIFFED_BYTES)
-        text = start.decode(encoding_of(start), "replace")
-        if text.startswith("SQLite format 3\0"):
+        if start.startswith(b"SQLite format 3\0"):
             return "database"
-        if _PRIVATE_KEY.search(text):
-            return "private key"
-        return "not text" if self._tracked is None and "\0" in text else ""
+        is_text = self._tracked is not None or "\0" not in start.decode(encoding_of(start), "replace")
+        return "" if is_text else "not text"
 
 
 def run_git(top: Path, *arguments: str) -> bytes:
@@ -157,12 +207,12 @@ def _locate(root: Path, entry: str) -> tuple[Path, set[str] | None]:
     top = next((one for one in (root, *root.parents) if (one / ".git").exists()), None)
     if top is not None and root.relative_to(top) / entry in (files := _tracked_files(top)):
         return top, {one.as_posix() for file in files for one in (file, *file.parents)}
-    cwd, home = Path.cwd(), Path(os.path.expanduser("~"))  # Path.home raises if there is none
+    cwd = Path.cwd()
     if not root.name:
         raise LoadError("the application is in /, so it has no project: give it a folder, say /app")
     if is_library_root(root):
-        return cwd if cwd != home else Path("/"), None
-    if root.is_relative_to(cwd) and cwd.name and cwd != home:
+        return Path("/") if is_shared(cwd) else cwd, None
+    if root.is_relative_to(cwd) and cwd.name and not is_shared(cwd):
         root = cwd
     return root.parent if root.name == "src" and root.parent.name else root, None
 

@@ -68,7 +68,10 @@ def importable_name(module: str) -> str:
 
 class Source:
     """The application that these loaded `modules` belong to. `files` maps the paths in a release to
-    those on disk, and `roots` are the folders that they are relative to."""
+    those on disk, and `roots` are the folders that they are relative to.
+
+    Of the `files`, it imports those in `imported`, and may reach those in `importable` with a name
+    that it computes. `names` has the parts of its strings that could name a file or a folder."""
 
     def __init__(self, modules: Sequence[str]) -> None:
         self.files: dict[str, Path] = {}
@@ -77,6 +80,8 @@ class Source:
         self._libraries: set[str] = set()
         self._homes: dict[str, list[Path]] = {}  # the roots of each top-level name
         self._unread: list[str] = []
+        self._searched: set[str] = set()  # the packages of imports with a computed name
+        self.names: set[str] = set()
         for name in modules:
             self._add_loaded(name)
         if not self.files:
@@ -87,6 +92,8 @@ class Source:
             self._add_loaded(name)
         self._follow_imports()
         self.imported = set(self.files)
+        self._follow_computed_imports()
+        self.importable = set(self.files)
         for top in packages:
             for root in self._homes[top]:
                 self._include(root, (one for one in _walk(root / top) if one.suffix == ".py"))
@@ -143,7 +150,8 @@ class Source:
         while self._unread:
             name = self._unread.pop()
             nodes = _nodes_in(self.files[name])
-            self._add_scripts(name, nodes)
+            self._add_names(name, nodes)
+            self._searched.update(_searched_in(nodes, name.split("/")[:-1]))
             for module in _imports_in(nodes, name.split("/")[:-1]):
                 parts = module.split(".")
                 if parts[0] not in self._homes:
@@ -153,10 +161,26 @@ class Source:
                 for root in self._homes[parts[0]]:
                     self._add_module(root, parts)
 
-    def _add_scripts(self, name: str, nodes: Sequence[ast.AST]) -> None:
+    def _follow_computed_imports(self) -> None:
+        """Add the modules of each package that such an import searches, and what they import."""
+        done = {""}
+        while packages := sorted(self._searched - done):
+            done.update(packages)
+            for parts in [one.split(".") for one in packages]:
+                for root in self._homes.get(parts[0], ()):
+                    folder = root.joinpath(*parts)
+                    modules = [one.stem for one in _files(folder) if one.suffix == ".py"]
+                    inner = {one.parent.name for one in folder.glob("*/__init__.py")}
+                    for module in (*modules, *sorted(inner - _SKIPPED_FOLDERS)):
+                        self._add_module(root, [*parts, module])
+            self._follow_imports()
+
+    def _add_names(self, name: str, nodes: Sequence[ast.AST]) -> None:
         """Add the Python files that a module names in strings, from its folder and those above it.
         It may run them in subprocesses, and a release gets no links to newer Python files there."""
-        texts = {str(one.value) for one in nodes if isinstance(one, ast.Constant)}
+        values = (one.value for one in nodes if isinstance(one, ast.Constant))
+        texts = {one for one in values if isinstance(one, str)}
+        self.names.update(part for one in texts for part in one.split("/"))
         named = {one.rpartition("/")[2] for one in texts if one.endswith(".py")}
         root = self.files[name].parents[name.count("/")]
         for folder in Path(name).parents if named else ():
@@ -278,11 +302,29 @@ def _imports_in(nodes: Sequence[ast.AST], package: Sequence[str]) -> Iterator[st
                 ".".join(filter(None, [*base, node.module, one.name])) for one in node.names
             )
         elif isinstance(node, ast.Call) and node.args and _is_import_call(node.func):
-            first = node.args[0]
-            start = first.values[0] if isinstance(first, ast.JoinedStr) and first.values else first
-            text = str(start.value).removesuffix(".") if isinstance(start, ast.Constant) else ""
+            text = _start_of(node.args[0]).removesuffix(".")
             if all(one.isidentifier() for one in text.split(".")):
                 yield text
+
+
+def _searched_in(nodes: Sequence[ast.AST], package: Sequence[str]) -> Iterator[str]:
+    """Yield the package that each import with a computed or relative name probably searches: the
+    one with which the name begins, or else the file's own."""
+    for node in nodes:
+        if isinstance(node, ast.Call) and node.args and _is_import_call(node.func):
+            start = _start_of(node.args[0])
+            if not isinstance(node.args[0], ast.Constant) or start.startswith("."):
+                named = start.rpartition(".")[0]
+                is_named = all(one.isidentifier() for one in named.split("."))
+                yield named if is_named else ".".join(package)
+
+
+def _start_of(name: ast.expr) -> str:
+    """Return the constant text with which a string begins."""
+    while isinstance(name, ast.BinOp):
+        name = name.left
+    start = name.values[0] if isinstance(name, ast.JoinedStr) and name.values else name
+    return str(start.value) if isinstance(start, ast.Constant) else ""
 
 
 def _is_import_call(function: ast.expr) -> bool:

@@ -28,13 +28,17 @@ def unpack(archive: Archive, own: OwnRelease, folder: Path) -> None:
     kept, counterparts = [*map(manifest.place_of, manifest.files)], _counterparts(own, manifest)
     newer = {one for path in own.paths for one in (path, *path.parents)}
     for inner, live in counterparts:
-        _link(own, source / inner, live, newer, with_code=manifest.is_pinned)
+        _link(own, manifest, source / inner, live, newer)
     for inner_folder, _, _ in os.walk(source):
         protect(Path(inner_folder), is_executable=True)
+    places = [*own.places]
+    if own.project is not None and not (own.project.is_shared or manifest.is_spared):
+        places.append(own.project.top)  # the code may add any of its folders to `sys.path`
     plan = {
         "entry": manifest.entry,
         "modules": manifest.modules,
-        "newer": [str(one.resolve()) for one in own.places],
+        "newer": [str(one.resolve()) for one in places],
+        "hides_cwd": not manifest.is_spared,
         "roots": manifest.import_roots,
         "origins": manifest.origins,
         "copies": {str(counterparts[0][1] / one): str(source / one) for one in kept},
@@ -51,18 +55,28 @@ def _counterparts(own: OwnRelease, manifest: Manifest) -> list[tuple[str, Path]]
     return [(".", top), *[(first, one) for one in own.roots]]
 
 
-def _link(own: OwnRelease, copy: Path, live: Path, newer: set[Path], *, with_code: bool) -> None:
+def _link(own: OwnRelease, manifest: Manifest, copy: Path, live: Path, newer: set[Path]) -> None:
     """Link what a live folder has besides the files of either release."""
     is_shared = live in own.roots and is_library_root(live)
     for one in live.iterdir() if live.is_dir() and not copy.is_symlink() else ():
         place = copy / one.name
-        is_code = one.name == "__pycache__" or (one.suffix in (".py", ".pyc") and not with_code)
+        is_code = one.name == "__pycache__" or (
+            one.suffix in (".py", ".pyc") and not _shares_code(own, manifest, one)
+        )
         if place.is_dir() or (one in newer and not place.exists()):
-            _link(own, place, one, newer, with_code=with_code)
+            _link(own, manifest, place, one, newer)
         elif not (is_shared or is_code or os.path.lexists(place)):
             copy.mkdir(parents=True, exist_ok=True)
             # A link to one of the application's files must lead to the release's copy.
             target, project = Path(os.path.realpath(one)), own.project
             kept = os.path.normpath(copy / os.path.relpath(target, live))
-            is_own = with_code and project and target.is_relative_to(project.top)
+            is_own = manifest.is_pinned and project and target.is_relative_to(project.top)
             place.symlink_to(kept if is_own and os.path.exists(kept) else one)
+
+
+def _shares_code(own: OwnRelease, manifest: Manifest, file: Path) -> bool:
+    """Return whether a release may run a current Python file of which it has no copy."""
+    if not manifest.is_pinned or own.project is None:
+        return False
+    is_alias = file.is_symlink() and file.resolve() in own.paths  # it leads to the release's copy
+    return manifest.is_spared or is_alias or own.project.is_live_code(file)

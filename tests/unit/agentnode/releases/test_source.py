@@ -135,7 +135,12 @@ def test_what_cannot_be_kept_is_refused_with_the_remedy(release_in, tmp_path, mo
 
 
 PROJECT = {
-    "config/agents.yaml": "",
+    "config/agents.yaml": f"""
+        api_key: ${{OPENAI_API_KEY}}
+        token: your-token-goes-here-in-this-place
+        database: postgres://shop:shop@localhost/shop
+        task: risk-{"a1" * 20}
+        """,
     "bin/pay.sh": "",
     "prompts/secret_santa.md": "",
     "env/a.py": "",
@@ -151,6 +156,11 @@ PRIVATE = {
     "out/deep/report.txt": "",
     "config/limits.yaml": "",
     "mounted/..2027_01_01/openai": "",
+    "notes.md": f"Use sk-ant-{'a1' * 20} for now.",
+    "config/prod.ini": f"OPENAI_API_KEY = {'a1' * 16}",
+    "config/database.json": '{"url": "postgres://shop:8fj3k29dk3l2@db/shop"}',
+    "config/login": f"coord..{'a' * 43}",
+    **dict.fromkeys([".bash_history", ".vault-token", "release-key", "prod.tfvars"], ""),
     **dict.fromkeys(["worker.token", "api_key", "db_password", "prod.env.bak", "a.tfstate"], ""),
 }
 IGNORES = {
