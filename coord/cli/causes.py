@@ -8,7 +8,6 @@ from typing import Any, Final, NamedTuple
 
 from coord.cli.output import Lines
 from coord.client import Client, CoordError, Task, TaskState
-from coord.client.deployment_types import PINS_LABEL
 from coord.client.diagnosis import error_texts
 from coord.client.diagnosis.failures import (
     MAX_DEPTH,
@@ -29,6 +28,7 @@ from coord.client.tasks.parked import (
     is_resolvable,
     reason_text,
 )
+from coord.client.diagnosis.releases import is_pinned
 from coord.common.advice import cited, command_line, in_quotes
 from coord.common.causes import (
     NOT_CAUSED_BY_CODE,
@@ -217,9 +217,8 @@ async def _decisions(client: Client, task: AnyRun) -> str:
         return choice("", rerun=True)
     choices, is_old = [], change.cause == ReturnCause.STALE_OUTCOME
     if changes_unfinished_effect(change):
-        is_pinned = PINS_LABEL in task.spec.requires
         latest = command_line("coord task retry", task.task_id, ("--latest", True))
-        move = f" run {in_quotes(latest)}," if is_pinned else ""
+        move = f" run {in_quotes(latest)}," if is_pinned(task) else ""
         choices.append(
             "if the effect has not happened, and the handler did not catch its failure, deploy it"
             f" with repeatable=True,{move} and explain this task again ({_REMOVE_REPEATABLE})"
@@ -232,7 +231,8 @@ async def _decisions(client: Client, task: AnyRun) -> str:
     if may_help and can_help(change, rerun=True, is_named=True):
         when = "the block may be repeated" if is_lock else "the changed calls must run again"
         choices.append(choice(f"if {when}, ", rerun=True))
-    undo = "" if change.cause in NOT_CAUSED_BY_CODE else "undo any change to the code, or "
+    changed = "a setting or a library" if is_pinned(task) else "the code"
+    undo = "" if change.cause in NOT_CAUSED_BY_CODE else f"undo any change to {changed}, or "
     cancel = command_line("coord task cancel", task.task_id)
     last = f"otherwise {undo}end the run with {in_quotes(cancel)}"
     return "\n".join(["only you can decide how it continues:", *choices, last]) if choices else ""

@@ -71,6 +71,8 @@ RERUN_AFTER_LOST_LOCK: Final = (
     "takes the lock again and repeats the steps of all branches since the block began"
 )
 
+_RESTORED: Final = "once any changed setting or library is restored"
+
 REPORTED: Final = "REPORTED"
 """The error cause of a task whose `last_error` is free text, such as a worker's or a user's."""
 
@@ -105,9 +107,9 @@ def keep_condition(cause: str) -> str:
     return _KEEP_CONDITIONS.get(cause, "if the recorded outcomes are still right")
 
 
-def remedy_for(task_id: str, cause: str) -> str:
+def remedy_for(task_id: str, cause: str, *, is_pinned: bool) -> str:
     """Return the advice for a cause in `OF_REPLAY`. It proposes a rerun only if a call must run
-    again."""
+    again, and no rollback for a pinned run, whose code a deploy does not change."""
     rerun = cited("coord task resolve", task_id, ("--rerun", True))
     if cause == ReturnCause.LOST_LOCK:
         return f"{rerun} {RERUN_AFTER_LOST_LOCK}"
@@ -115,6 +117,14 @@ def remedy_for(task_id: str, cause: str) -> str:
         return f"it resumes with {rerun}"
     if keeping_helps(cause):
         keep = cited("coord task resolve", task_id, ("--keep", True))
-        rollback = "" if cause in NOT_CAUSED_BY_CODE else "after a rollback, or "
-        return f"it resumes {rollback}with {keep} {keep_condition(cause)}"
+        undone = _RESTORED if is_pinned else "after a rollback"
+        other = "" if cause in NOT_CAUSED_BY_CODE else f"{undone}, or "
+        return f"it resumes {other}with {keep} {keep_condition(cause)}"
+    return general_remedy(is_pinned=is_pinned)
+
+
+def general_remedy(*, is_pinned: bool) -> str:
+    """Return the advice for a parked run that no decision of an operator continues."""
+    if is_pinned:
+        return f"it resumes {_RESTORED}, or on a release with a fix"
     return "it resumes after a rollback or a fix"

@@ -162,6 +162,11 @@ class Run:
 
     # ---- beginning and end
 
+    @property
+    def is_pinned(self) -> bool:
+        """Whether the run stays on this code through a deploy, so that no rollback changes it."""
+        return self.held.claim.is_bound and not self.held.claim.release
+
     async def load(self, *, durable_output: bool = False) -> None:
         """Read the journal. This comes before the handler, whose timeouts it might exceed."""
         entries = [entry for entry in await self.journal.load() if not is_discarded(entry)]

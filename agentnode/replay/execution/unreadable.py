@@ -24,6 +24,7 @@ _T = TypeVar("_T")
 
 _MAX_PROBLEM_CHARS: Final = 500
 _REMEDY: Final = "Roll back, or deploy a type that reads it"
+_IF_PINNED: Final = "Restore any changed library, or move the run to a type that reads it"
 _KEEP: Final = "--keep continues without it"
 
 
@@ -81,7 +82,7 @@ async def park_or_raise(
         raise error
     run.check()
     problem = text_of(error)[:_MAX_PROBLEM_CHARS].rstrip(".")
-    reason = f"{UNREADABLE}: {problem}. {_REMEDY}"
+    reason = f"{UNREADABLE}: {problem}. {_IF_PINNED if run.is_pinned else _REMEDY}"
     run.rules.parking.note_change(
         reason,
         entry if entry is not None and _can_run_again(entry) else None,

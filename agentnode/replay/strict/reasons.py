@@ -85,10 +85,8 @@ def change_of(run: Run, difference: Difference, *, is_retry: bool) -> Change:
         about_keep,
         _IF_CLIENT if differs_from and _is_of_attribute(visit, record) else "",
     ]
-    claim = run.held.claim
     if cause is not ReturnCause.REPEATABLE_EFFECT:  # a rollback would restore what has failed
-        is_pinned = claim.is_bound and not claim.release
-        sentences.append(_IF_PINNED if is_pinned else _IF_CLOCK if is_clock else ROLL_BACK)
+        sentences.append(_IF_PINNED if run.is_pinned else _IF_CLOCK if is_clock else ROLL_BACK)
         sentences.append("" if is_clock else _IF_RETRY if is_retry else _IF_UNCHANGED)
     reason = ". ".join(filter(None, sentences))
     return Change(reason, record, difference, cause=cause, differs_from=differs_from)

@@ -14,6 +14,7 @@ from coord.client.tasks.awaited import wait_text
 from coord.client.tasks.parked import reason_text
 from coord.client.types import Task, TaskExplanation, TaskState
 from coord.common.advice import cited
+from coord.client.diagnosis.releases import is_pinned
 from coord.common.causes import OF_REPLAY, remedy_for
 from coord.common.terminal.text import duration, gist
 from coord.pb.task_pb2 import Awaited
@@ -110,7 +111,7 @@ def _waits_text(task: Task, locks: Iterable[str]) -> str:
 
 def _advice(task: Task) -> str:
     if task.return_cause in OF_REPLAY:
-        return remedy_for(task.task_id, task.return_cause)
+        return remedy_for(task.task_id, task.return_cause, is_pinned=is_pinned(task))
     is_stopped = task.parked or task.state is TaskState.DEAD
     explain = cited("coord task explain", task.task_id)
     return f"{explain} shows how to recover it" if is_stopped else ""

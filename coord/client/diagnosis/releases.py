@@ -8,7 +8,8 @@ from contextlib import aclosing, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from coord.client import CoordError, TaskExplanation, WorkflowExplanation
+from coord.client import CoordError, Task, TaskExplanation, WorkflowExplanation
+from coord.client.deployment_types import PINS_LABEL
 from coord.common.escapes import escape_line
 
 if TYPE_CHECKING:
@@ -22,6 +23,11 @@ def prefixes(client: Client) -> list[str]:
     """Return the prefixes of releases' blobs. A role in a namespace covers only the first one."""
     namespace = client._discovery.access.credentials.namespace
     return [f"{namespace}/{PREFIX}", PREFIX] if namespace else [PREFIX]
+
+
+def is_pinned(task: Task) -> bool:
+    """Return whether a task keeps its release through a deploy or a plain retry."""
+    return PINS_LABEL in task.spec.requires
 
 
 async def pinned_notice(explaining: Awaitable[TaskExplanation | WorkflowExplanation]) -> str:

@@ -7,7 +7,14 @@ from functools import partial
 from typing import Final
 
 from coord.common.advice import cited, command_line
-from coord.common.causes import NO_LEAD, NOT_CAUSED_BY_CODE, Lead, ReturnCause, remedy_for
+from coord.common.causes import (
+    NO_LEAD,
+    NOT_CAUSED_BY_CODE,
+    Lead,
+    ReturnCause,
+    general_remedy,
+    remedy_for,
+)
 from coord.common.records import NamedTuple
 from coord.common.released_messages import shown_reason
 from coord.core.auth.grants import Grants
@@ -161,7 +168,8 @@ def explain_task(
     found += journal_findings(state, task) if reads_journal else []
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
     summary = f"Task {task_id}: {'; '.join(said for _, said in found if said)}."
-    if PARKED in reasons and (advice := split_advice(parked_reason(task))[1]):
+    advises = PARKED in reasons and not is_pinned(task)  # that advice is to roll back
+    if advises and (advice := split_advice(parked_reason(task))[1]):
         summary += f" {advice}."
     held, lead = tuple(blockers), _completed(lead, state, task, child, blockers)
     return Explanation(
@@ -500,9 +508,9 @@ def _rejected(task: Task, given_back: GivenBack) -> tuple[str, str]:
     reason = shown_reason(given_back.reason, cause)
     if cause == ReturnCause.LOST_LOCK:  # the reason names the remedies
         return PARKED, f"it is parked because {reason}"
-    remedy = "it resumes after a rollback or a fix"
+    remedy = general_remedy(is_pinned=is_pinned(task))
     if has_changed(task):
-        remedy = remedy_for(task.task_id, cause)
+        remedy = remedy_for(task.task_id, cause, is_pinned=is_pinned(task))
     elif is_foreign(task):
         remedy = "it resumes on a worker like the one that began it"
     elif version := version_in(task.needs):

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from coord.client import Task
-from coord.client.deployment_types import PINS_LABEL
 from coord.client.diagnosis.failures import is_node
 
 LATEST_LABEL: Final = "Retry with latest release"
@@ -55,11 +54,6 @@ def retry_remedy(task: Task) -> Remedy:
     if is_node(task):
         return Remedy("Retry node", "workflow/retry", {"id": task.workflow_id, "node": task.node})
     return Remedy("Retry", "task/retry", {"id": task.task_id})
-
-
-def is_pinned(task: Task) -> bool:
-    """Return whether a plain retry would use the task's own release."""
-    return PINS_LABEL in task.spec.requires
 
 
 def retry_latest_remedy(task_id: str) -> Remedy:

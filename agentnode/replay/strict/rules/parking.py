@@ -128,8 +128,9 @@ class StrictParking(Parking):
                 assert isinstance(record, Stored)
                 raised = outcome.error.partition("\n")[0][:300]
                 reason = f"{HANDLER_RAISES} {raised}, but the run had continued to {record}"
+                undo = "Restore any changed setting" if self._run.is_pinned else "Roll back"
                 self.change = Change(
-                    f"{reason}. Roll back, or fix the code",
+                    f"{reason}. {undo}, or fix the code",
                     record,
                     cause=ReturnCause.HANDLER_RAISES,
                 )

@@ -7,6 +7,7 @@ from contextlib import aclosing
 from typing import Final
 
 from coord.client import Task, TaskFilter
+from coord.client.diagnosis.releases import is_pinned
 from coord.client.tasks.paid_steps import find_paid_steps, paid_text, paid_total
 from coord.client.tasks.parked import (
     alike,
@@ -21,6 +22,7 @@ from coord.client.tasks.parked import (
 )
 from coord.common.causes import NOT_CAUSED_BY_CODE
 from coord.web.dashboard import formats
+from coord.web.dashboard.reading import optional
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
 
@@ -46,6 +48,7 @@ async def review(visit: Visit) -> dict[str, object]:
         task_ids = [one.task_id for one in await _find(visit, REVIEWED + 1, resolvable=True)]
     changes, excluded = await for_each(task_ids[:REVIEWED], visit.client.tasks.preview_resolve)
     groups, paid = alike(changes), await find_paid_steps(visit.client, changes)
+    first = changes and await optional(visit.client.tasks.get(changes[0].task_id, omit_large=True))
     return {
         "groups": [
             (group, consequences(group[0], rerun=False), consequences(group[0], rerun=True))
@@ -58,7 +61,8 @@ async def review(visit: Visit) -> dict[str, object]:
             for how in ("keep", "rerun")
             if any(can_help(one, rerun=how == "rerun", is_named=not changes[1:]) for one in changes)
         ],
-        "rollback_helps": all(one.cause not in NOT_CAUSED_BY_CODE for one in changes),
+        "rollback_helps": not (first and is_pinned(first))
+        and all(one.cause not in NOT_CAUSED_BY_CODE for one in changes),
         "amount": formats.counted(len(changes), "task"),
         "reviewed": " ".join(f"{one.task_id}:{one.note}" for one in changes),
         "excluded": [str(error) for error in excluded.values()],

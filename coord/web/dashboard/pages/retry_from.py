@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from coord.client.diagnosis.latest import retry_latest
+from coord.client.diagnosis.releases import is_pinned
 from coord.client.diagnosis.locks import step_retry_notice
 from coord.client.tasks.paid_steps import paid_notice
 from coord.client.tasks.parked import consequences
-from coord.web.dashboard.links import is_pinned
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import Done, Visit
 

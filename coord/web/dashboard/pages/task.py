@@ -26,14 +26,14 @@ from coord.client.diagnosis.failures import (
 from coord.client.diagnosis.latest import retry_latest
 from coord.client.diagnosis.locks import lost_lock_notice
 from coord.client.diagnosis.notable import findings_in, is_notable
-from coord.client.diagnosis.releases import pinned_notice
+from coord.client.diagnosis.releases import is_pinned, pinned_notice
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import BYTES_MARK
 from coord.common.escapes import escape_text, json_text
 from coord.web.dashboard import explain, timeline
 from coord.web.dashboard.cookies import Cookies
 from coord.web.dashboard.failures import latest_remedy, recovery
-from coord.web.dashboard.links import Remedy, is_pinned, retry_latest_remedy, sentence
+from coord.web.dashboard.links import Remedy, retry_latest_remedy, sentence
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.rendering import HEADERS, download
 from coord.web.dashboard.section import Section

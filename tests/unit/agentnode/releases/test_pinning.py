@@ -2,6 +2,7 @@
 same calls, so no replay can tell them apart."""
 
 import asyncio
+import re
 from types import FunctionType, SimpleNamespace
 
 import pytest
@@ -306,6 +307,28 @@ async def test_a_pinned_run_is_not_told_to_roll_back_its_code(site, is_replaced)
     reason = await site.go(task)
     assert "`coord task retry --latest`" in reason
     assert "ctx.patched" not in reason
+    for command in "explain", "get":
+        said = await site.run(f"coord task {command} {task}")
+        assert "once any changed setting or library is restored" in said
+        assert not re.search("roll ?back|change to the code", said, re.IGNORECASE)
+
+
+async def test_a_pinned_run_whose_handler_raises_is_not_told_to_roll_back(site):
+    agent = Agent()
+
+    @agent.task()
+    async def reply(ctx: Context) -> None:
+        assert settings.get("tone") != "!"
+        await ctx.step(str, "hello")
+        await ctx.wait("go")
+
+    await site.deploy(agent)
+    task = await site.start(max_attempts=1)
+    settings["tone"] = "!"
+    assert "the handler raises" in await site.go(task)
+    said = await site.run(f"coord task explain {task}")
+    assert f"coord task retry {task} --latest" in said
+    assert not re.search("roll ?back", said, re.IGNORECASE)
 
 
 async def test_a_rejected_payload_pins_nothing(site):
