@@ -16,7 +16,7 @@ from coord.client import CoordError, RunChange, TaskState
 from coord.client.diagnosis.failures import failed_parent_notice
 from coord.client.diagnosis.latest import LatestRetry, retry_latest
 from coord.client.diagnosis.locks import lost_lock_notice, step_retry_notice
-from coord.client.diagnosis.releases import pinned_notice
+from coord.client.diagnosis.releases import task_retry_notice
 from coord.client.tasks.paid_steps import find_paid_steps, paid_json
 from coord.client.tasks.parked import change_json, preview_lines
 from coord.client.tasks.recovery.retrying import has_commitments
@@ -71,7 +71,7 @@ async def retry(
         bulk.confirm(cli, f"Retry {task_id} from entry {entry}")
     async with cli.client() as client:
         lost_lock = await lost_lock_notice(client, task_id) if change is None else ""
-        pinned = "" if latest else await pinned_notice(client.tasks.explain(task_id))
+        pinned = "" if latest else await task_retry_notice(client, task_id)
     done = await _send(cli, task_id, change, latest=latest)
     state = done.state
     if latest:

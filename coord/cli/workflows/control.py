@@ -20,7 +20,7 @@ from coord.cli.workflows.options import NodeName, Reason, WorkflowId
 from coord.cli.workflows.upgrade import upgrade
 from coord.cli.workflows.views import decision_text
 from coord.client import CoordError, NodeState, WorkflowState
-from coord.client.diagnosis.releases import pinned_notice
+from coord.client.diagnosis.releases import workflow_retry_notice
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -151,7 +151,7 @@ async def retry(cli: Remote, workflow_id: WorkflowId, node: NodeName, reason: Re
 
     PART/NODE names a node in the child workflow of node PART."""
     async with cli.client() as client:
-        if pinned := await pinned_notice(client.workflows.explain(workflow_id)):
+        if pinned := await workflow_retry_notice(client, workflow_id):
             note(pinned)
         state = await client.workflows.retry(workflow_id, node, reason)
     _report_node(cli, workflow_id, node, state, "being retried")
@@ -206,6 +206,8 @@ async def redrive(cli: Remote, workflow_id: WorkflowId, reason: Reason = "") -> 
     In a running workflow, retry all dead tasks that are waiting for a decision (on_exhausted: ask).
     Both cases include child workflows."""
     async with cli.client() as client:
+        if pinned := await workflow_retry_notice(client, workflow_id):
+            note(pinned)
         count = await client.workflows.redrive(workflow_id, reason)
         found = None if count else await client.workflows.get(workflow_id, without_nodes=True)
     if cli.out.is_json:

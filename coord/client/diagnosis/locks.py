@@ -5,11 +5,12 @@ the task. A warning is empty if the caller may not read what it needs."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from coord.client import CoordError, RunChange, TaskFilter, TaskState
-from coord.client.diagnosis.releases import pinned_notice
+from coord.client import CoordError, RunChange, Task, TaskFilter, TaskState
+from coord.client.diagnosis.releases import is_pinned, keeps_old_code
 from coord.client.runs.locks import lock_entry
 from coord.client.tasks.parked import for_each
 from coord.common.advice import cited
@@ -69,6 +70,17 @@ async def step_retry_notice(client: Client, change: RunChange, start: int) -> st
     return await lost_lock_notice(client, task_id) if around else ""
 
 
+async def _old_code_notice(client: Client, tasks: Sequence[Task]) -> str:
+    """One task of each release stands for the others."""
+    for one in {one.release: one for one in tasks}.values():
+        if await keeps_old_code(client, one):
+            return (
+                f"Pinned runs, such as {one.task_id}, run their old code again. To give them the"
+                " current code, use `coord task bulk retry --latest` with your filter."
+            )
+    return ""
+
+
 async def bulk_retry_notice(client: Client, where: TaskFilter, *, latest: bool = False) -> str:
     """Return the warning for a retry of the tasks that match a filter, or "". It covers only the
     newest ones."""
@@ -89,10 +101,10 @@ async def bulk_retry_notice(client: Client, where: TaskFilter, *, latest: bool =
         until_ms = where.until_unix_ms or float("inf")
         ids = [one.task_id for one in page.tasks if one.submitted_unix_ms < until_ms]
         found = [one for one in (await for_each(ids[::-1], check))[0] if one]
+        tasks = [one for one in page.tasks if is_pinned(one) and one.task_id in ids]
+        pinned = "" if latest else await _old_code_notice(client, tasks)
     except CoordError:
         return ""
-    first = next((one.task_id for one in page.tasks if one.release and one.task_id in ids), "")
-    pinned = await pinned_notice(client.tasks.explain(first)) if first and not latest else ""
     if not found:
         return pinned
     more = f" and {len(found) - _SHOWN_IDS} more" if len(found) > _SHOWN_IDS else ""

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from coord.client import CoordError, Task, TaskExplanation, WorkflowExplanation
+from coord.client import CoordError, PermissionDeniedError, Task, TaskExplanation
 from coord.client.deployment_types import PINS_LABEL
+from coord.common.advice import cited
 from coord.common.escapes import escape_line
 
 if TYPE_CHECKING:
@@ -30,12 +30,43 @@ def is_pinned(task: Task) -> bool:
     return PINS_LABEL in task.spec.requires
 
 
-async def pinned_notice(explaining: Awaitable[TaskExplanation | WorkflowExplanation]) -> str:
-    """Return the note for the retry of a run whose explanation advises a move, or ""."""
+async def task_retry_notice(client: Client, task_id: str) -> str:
+    """Return the note for a plain retry that runs the task's old code, or "". Ask before the retry."""
     with suppress(CoordError):
-        if move := (await explaining).lead.move:
-            return f"A pinned run is retried on its release. A fix in newer code needs {move}."
+        task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
+        if await keeps_old_code(client, task):
+            latest = cited("coord task retry", task_id, ("--latest", True))
+            return (
+                f"Task {task_id} runs its old code again, because it is pinned to release"
+                f" {task.release}. If it fails again, {latest} gives it the current code."
+            )
     return ""
+
+
+async def workflow_retry_notice(client: Client, workflow_id: str) -> str:
+    """Return the same for a workflow."""
+    with suppress(CoordError):
+        if move := (await client.workflows.explain(workflow_id)).lead.move:
+            return (
+                "The workflow is pinned to its release, so a deploy does not change its code. If it"
+                " fails again, `coord task retry ID --latest` on the dead node's task gives it the"
+                f" current code, as does {move}."
+            )
+    return ""
+
+
+async def keeps_old_code(client: Client, task: Task) -> bool:
+    """Return whether a failed task is pinned, unless its run is known to be on the only release
+    that has workers. Raises CoordError."""
+    if not (is_pinned(task) and (await client.tasks.explain(task.task_id)).lead.move):
+        return False
+    try:
+        releases = await client.deployments.releases()
+    except PermissionDeniedError:
+        return True
+    # A failed child may be on any release that has runs.
+    others = [one for one in releases if one.workers or task.relatives.child_count]
+    return [(one.name, bool(one.workers)) for one in others] != [(task.release, True)]
 
 
 async def with_libraries(client: Client, task_id: str, why: TaskExplanation) -> TaskExplanation:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coord.client.diagnosis.latest import retry_latest
-from coord.client.diagnosis.releases import is_pinned
+from coord.client.diagnosis.releases import is_pinned, task_retry_notice
 from coord.client.diagnosis.locks import step_retry_notice
 from coord.client.tasks.paid_steps import paid_notice
 from coord.client.tasks.parked import consequences
@@ -41,6 +41,7 @@ async def retry_from(visit: Visit) -> Done:
     if visit.number("latest"):
         moved = (await retry_latest(visit.client, task_id, from_entry=change)).notice
     else:
+        moved = await task_retry_notice(visit.client, task_id)
         await tasks.retry(task_id, from_entry=change)
     page = "" if visit.text("stay") else visit.url("task", id=task_id)
     return Done(f"Retried task {task_id} from entry {number}. {moved}".rstrip(), page)

@@ -26,7 +26,7 @@ from coord.client.diagnosis.failures import (
 from coord.client.diagnosis.latest import retry_latest
 from coord.client.diagnosis.locks import lost_lock_notice
 from coord.client.diagnosis.notable import findings_in, is_notable
-from coord.client.diagnosis.releases import is_pinned, pinned_notice
+from coord.client.diagnosis.releases import is_pinned, task_retry_notice
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import BYTES_MARK
 from coord.common.escapes import escape_text, json_text
@@ -191,7 +191,7 @@ async def retry(visit: Visit) -> str:
         retried = await retry_latest(visit.client, task_id)
         state, moved = retried.state, retried.notice
     else:
-        moved = await pinned_notice(visit.client.tasks.explain(task_id))
+        moved = await task_retry_notice(visit.client, task_id)
         state = await visit.client.tasks.retry(task_id)
     if state is TaskState.CANCELLED:
         return f"The agent has continued without {task_id}, and gets its remaining dead letters."

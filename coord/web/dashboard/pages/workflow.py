@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from coord.client import NodeState, NotFoundError, Workflow, WorkflowEvent, WorkflowNode
+from coord.client.diagnosis.releases import workflow_retry_notice
 from coord.web.dashboard import explain, formats, graph, timeline
 from coord.web.dashboard.links import Link
 from coord.web.dashboard.pages.boards import entries as board_entries
@@ -205,14 +206,16 @@ async def cancel(visit: Visit) -> str:
 
 @section.action("workflow/redrive")
 async def redrive(visit: Visit) -> str:
-    await visit.client.workflows.redrive(visit.required("id"))
-    return "Resumed the workflow. Its failed nodes run again."
+    pinned = await workflow_retry_notice(visit.client, workflow_id := visit.required("id"))
+    await visit.client.workflows.redrive(workflow_id)
+    return f"Resumed the workflow. Its failed nodes run again. {pinned}".rstrip()
 
 
 @section.action("workflow/retry")
 async def retry_node(visit: Visit) -> str:
-    await visit.client.workflows.retry(visit.required("id"), node := visit.required("node"))
-    return f"Node {node} runs again."
+    pinned = await workflow_retry_notice(visit.client, workflow_id := visit.required("id"))
+    await visit.client.workflows.retry(workflow_id, node := visit.required("node"))
+    return f"Node {node} runs again. {pinned}".rstrip()
 
 
 @section.action("workflow/skip")

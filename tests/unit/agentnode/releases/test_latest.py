@@ -163,6 +163,22 @@ async def test_a_node_resumes_its_workflow_on_the_fix(site, name, pins):
     assert await run.result() == ["bad", "good", "good"] + ["good"] * (name == "outer")
 
 
+@pytest.mark.parametrize("kind", ["order", "parent"])
+async def test_a_plain_retry_after_a_deploy_prints_the_command_for_the_fix(site, kind):
+    await site.deploy(shop("bad"))
+    task = await site.start(kind, max_attempts=1)
+    bulk_retry = f"coord task bulk retry --all --type {kind} --yes"
+    for command in f"coord task retry {task}", bulk_retry:
+        assert "old code" not in await site.run(command)
+    await site.deploy(shop("good"))
+    assert "old code again. To give them" in await site.run(bulk_retry)
+    said = await site.run(f"coord task retry {task}")
+    assert "runs its old code" in said
+    assert await site.outcome(task) == "DEAD"
+    await site.run(said.split("`")[1])
+    assert (await site.outcome(task))[:2] == ["bad", "good"]
+
+
 async def test_a_called_child_that_still_runs_moves_only_once_it_has_failed(site):
     task = await failed(site, "both")
     await site.run(f"coord task retry {task} --latest")

@@ -80,8 +80,12 @@ async def test_a_dead_run_gets_the_deployed_fix(site, kind, place):
 
 async def test_a_plain_retry_says_that_it_runs_the_old_code(site):
     await site.deploy(app(is_fixed=False))
-    done = await site.user.act("task/retry", id=await site.start("child"))
-    assert "retried on its release" in done["message"]
+    task = await site.start("child")
+    assert "old code" not in (await site.user.act("task/retry", id=task))["message"]
+    await site.deploy(app(is_fixed=True))
+    said = (await site.user.act("task/retry", id=task))["message"]
+    assert "runs its old code" in said
+    assert f"coord task retry {task} --latest" in said
 
 
 async def test_two_current_releases_are_named_and_nothing_changes(site):
