@@ -7,9 +7,9 @@ import inspect
 import signal
 import sys
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import nullcontext
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Annotated, Any, Final, TypeVar
 
 import typer
@@ -32,7 +32,7 @@ from coord.client import (
     WorkflowFilter,
     WorkflowState,
 )
-from coord.client.diagnosis.latest import check_latest, retry_latest_batches
+from coord.client.diagnosis.latest import check_latest, parked_matches, retry_latest_batches
 from coord.client.diagnosis.locks import bulk_retry_notice
 from coord.common.advice import command_line
 from coord.common.terminal.options import whole
@@ -45,6 +45,8 @@ workflow_app = group("bulk", "Cancel, retry or delete all workflows that match a
 
 _State = TypeVar("_State", TaskState, WorkflowState)
 
+_PARKED: Final = "parked"
+_SAMPLE: Final = 10
 _PAST: Final = {
     "cancel": "cancelled",
     "retry": "retried",
@@ -54,7 +56,10 @@ _PAST: Final = {
 _DESTRUCTIVE: Final = {"cancel": "cancellation", "delete": "deletion"}
 _TASK_HELP: Final = {
     BulkAction.CANCEL: "Cancel the unfinished tasks that match.",
-    BulkAction.RETRY: "Requeue the dead and cancelled tasks that match, with fresh attempts.",
+    BulkAction.RETRY: (
+        "Requeue the dead and cancelled tasks that match, with fresh attempts.\n\nWith --latest, it"
+        " also moves the pinned tasks that are parked. --state parked selects only those."
+    ),
     BulkAction.DELETE: "Delete the finished tasks that match, and free their idempotency keys.",
 }
 _WORKFLOW_HELP: Final = {
@@ -156,9 +161,20 @@ def _add_task_command(action: BulkAction) -> None:
         yes: Yes = False,
         latest: Latest = False,
     ) -> None:
-        where = task_filter(queue, everywhere, state, kind, label, error, since, until)
+        if action is BulkAction.RETRY and _PARKED in (state or ()) and not latest:
+            raise CommandError("a retry changes a parked task only with --latest", USAGE)
+        others = [one for one in state or () if not (latest and one == _PARKED)]
+        where = task_filter(queue, everywhere, others, kind, label, error, since, until)
         await execute(
-            cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes, latest=latest
+            cli,
+            action,
+            replace(where, ids=[]) if state and not others else where,
+            revision or 0,
+            reason,
+            dry_run=dry_run,
+            yes=yes,
+            latest=latest,
+            with_parked=latest and _PARKED in (state or [_PARKED]),
         )
 
     if action is not BulkAction.RETRY:
@@ -228,27 +244,33 @@ async def execute(
     yes: bool,
     priority: int | None = None,
     latest: bool = False,
+    with_parked: bool = False,
 ) -> None:
     """Count the matches, ask for confirmation, apply the action and report the result."""
     check_period(where)
     async with cli.client() as client:
         with progress_bar("counting", None):
             plan = await client.bulk.count(action, where, revision=revision, priority=priority)
-            lost_locks = ""
+            lost_locks, parked = "", []
             if plan.count and action is BulkAction.RETRY and isinstance(where, TaskFilter):
                 lost_locks = await bulk_retry_notice(client, where, latest=latest)
-            moves = await check_latest(client, plan) if latest and plan.count else ""
+            if with_parked and isinstance(where, TaskFilter):
+                parked = await parked_matches(client, where, plan.revision)
+                sample = (*plan.sample, *parked)[:_SAMPLE]
+                plan = replace(plan, count=plan.count + len(parked), sample=sample)
+            moves = await check_latest(client, plan, parked) if latest and plan.count else ""
     if not cli.out.is_json:
         for line in _plan_lines(plan):
             cli.out.line(line)
-    for notice in filter(None, [lost_locks, moves]):
+    included = f"This includes {counted(len(parked), 'parked task')}." if parked else ""
+    for notice in filter(None, [included, lost_locks, moves]):
         note(notice)
     result, change = BulkProgress(plan.count), None
     if plan.count and not dry_run:
         if not yes:
             verb = action.capitalize() if priority is None else "Change"
             confirm(cli, f"{verb} {_runs(plan, plan.count)}")
-        result, change = await _run(cli, plan, reason, latest=latest)
+        result, change = await _run(cli, plan, reason, parked, latest=latest)
     _report(cli, plan, result, change, dry_run=dry_run)
 
 
@@ -288,7 +310,7 @@ def _is_main() -> bool:
 
 
 async def _run(
-    cli: Remote, plan: BulkPlan, reason: str, *, latest: bool
+    cli: Remote, plan: BulkPlan, reason: str, parked: Sequence[str], *, latest: bool
 ) -> tuple[BulkProgress, Deletion | None]:
     last, past = BulkProgress(plan.count), _PAST[plan.action]
     noun = _DESTRUCTIVE.get(plan.action)
@@ -305,7 +327,7 @@ async def _run(
             deleting(cli, client, noun) if noun else nullcontext() as change,
         ):
             if latest:
-                batches = retry_latest_batches(client, plan)
+                batches = retry_latest_batches(client, plan, parked)
             else:
                 batches = client.bulk.run_batches(plan, reason=reason)
             with progress_bar(f"0 of {plan.count:,} {past}", plan.count) as show:

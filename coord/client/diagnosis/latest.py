@@ -10,12 +10,14 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
-from coord.client.bulk.types import BulkPlan, BulkProgress
+from coord.client.bulk.types import BulkPlan, BulkProgress, TaskFilter
 from coord.client.deployment_types import PINS_LABEL
 from coord.client.diagnosis.failures import diagnose_failure, has_failed, is_node
+from coord.client.diagnosis.releases import is_pinned
 from coord.client.diagnosis.runs import AnyRun, id_of, kind_of
 from coord.client.journal_types import RunChange
 from coord.client.scheduling_types import WorkerInfo
+from coord.client.tasks.parked import parked_tasks
 from coord.client.tasks.recovery.retrying import is_resumable
 from coord.client.transport.errors import (
     CoordError,
@@ -25,6 +27,7 @@ from coord.client.transport.errors import (
 from coord.client.types import Task, TaskState
 from coord.client.workflow_types import Workflow
 from coord.common.advice import cited
+from coord.common.causes import NOT_CAUSED_BY_CODE
 
 if TYPE_CHECKING:
     from coord.client.client import Client
@@ -99,7 +102,37 @@ async def retry_latest(
     return LatestRetry(state, release, former, has_version)
 
 
-async def check_latest(client: Client, plan: BulkPlan) -> str:
+def may_take_fix(task: Task) -> bool:
+    """Return whether a task is parked, and only a move gives it code that may continue it."""
+    return bool(task.parked) and is_pinned(task) and task.return_cause not in NOT_CAUSED_BY_CODE
+
+
+async def parked_matches(client: Client, where: TaskFilter, revision: int = 0) -> list[str]:
+    """Return the parked tasks that a bulk retry moves, oldest first. Their reason counts as their
+    error. The cluster's own search for a retry finds only failed tasks."""
+    return [
+        one.task_id
+        async for one in parked_tasks(client, replace(where, states=()))
+        if may_take_fix(one)
+        and where.error.casefold() in one.parked.casefold()
+        and not one.create_revision > revision > 0
+    ][::-1]
+
+
+async def move_parked(client: Client, task_ids: Sequence[str]) -> int:
+    """Move the tasks that are still parked to the current release, and return their number. Call
+    `check_latest` beforehand."""
+    mover = await _Mover.create(client)
+
+    async def move(task_id: str) -> bool:
+        if (task := await _get(client, task_id)).parked:
+            await mover.move(await _run_of(client, task), await mover.targets(task))
+        return bool(task.parked)
+
+    return sum(await _for_each(task_ids, move))
+
+
+async def check_latest(client: Client, plan: BulkPlan | None, parked: Sequence[str] = ()) -> str:
     """Return where a bulk retry moves its pinned runs, for a person, or "" if it has none. Raises
     FailedPreconditionError unless each has exactly one current release."""
     mover, releases, unmoved = await _Mover.create(client), set[str](), 0
@@ -107,7 +140,13 @@ async def check_latest(client: Client, plan: BulkPlan) -> str:
     async def targets(task_id: str) -> dict[str, str]:
         return await mover.targets(await _get(client, task_id))
 
-    async for ids in client.bulk._matches(plan):
+    async def batches() -> AsyncGenerator[Sequence[str]]:
+        yield parked
+        if plan is not None:
+            async for ids in client.bulk._matches(plan):
+                yield ids
+
+    async for ids in batches():
         for found in filter(None, await _for_each(ids, targets)):
             releases.update(found)
             unmoved += all(release == former for release, former in found.items())
@@ -120,10 +159,15 @@ async def check_latest(client: Client, plan: BulkPlan) -> str:
     )
 
 
-async def retry_latest_batches(client: Client, plan: BulkPlan) -> AsyncGenerator[BulkProgress]:
-    """Like `Bulk.run_batches` for a retry of tasks, but move each batch first. Call `check_latest`
-    beforehand, so that a refusal comes before any change."""
+async def retry_latest_batches(
+    client: Client, plan: BulkPlan, parked: Sequence[str] = ()
+) -> AsyncGenerator[BulkProgress]:
+    """Like `Bulk.run_batches` for a retry of tasks, but move each batch first. The plan's count
+    includes the `parked` tasks. Call `check_latest` beforehand, so that a refusal comes before any
+    change."""
     mover, total = await _Mover.create(client), BulkProgress(plan.count)
+    if parked:
+        yield (total := BulkProgress(plan.count, await move_parked(client, parked)))
 
     async def move(task_id: str) -> str:
         task = await _get(client, task_id)
@@ -196,7 +240,7 @@ class _Mover:
                 " the old release (`coord worker list`), and try again",
                 "VERSION_NOT_FOUND",
             )
-        if not found and PINS_LABEL in task.spec.requires:
+        if not found and is_pinned(task):
             options = (("--unpin", True), ("--task", task.task_id))
             raise self._denied or FailedPreconditionError(
                 f"task {task.task_id} has no current release, so nothing was changed. Start a"

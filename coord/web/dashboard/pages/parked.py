@@ -7,6 +7,7 @@ from contextlib import aclosing
 from typing import Final
 
 from coord.client import Task, TaskFilter
+from coord.client.diagnosis.latest import check_latest, may_take_fix, move_parked
 from coord.client.diagnosis.releases import is_pinned
 from coord.client.tasks.paid_steps import find_paid_steps, paid_text, paid_total
 from coord.client.tasks.parked import (
@@ -30,6 +31,7 @@ section = Section()
 
 LISTED: Final = 100
 REVIEWED: Final = 1_000
+_TASK_ID: Final = re.compile(r"t[0-9]{1,20}")
 _REVIEWED_TASK: Final = re.compile(r"(t[0-9]{1,20}):([0-9]{1,9})")
 
 
@@ -37,7 +39,22 @@ _REVIEWED_TASK: Final = re.compile(r"(t[0-9]{1,20}):([0-9]{1,9})")
 async def parked(visit: Visit) -> dict[str, object]:
     tasks = await _find(visit, LISTED + 1)
     rows = [(one, blocked_by(one), reason_text(one), is_resolvable(one)) for one in tasks]
-    return {"rows": rows[:LISTED], "more": len(rows) > LISTED, "where": _filter(visit)}
+    return {
+        "rows": rows[:LISTED],
+        "more": len(rows) > LISTED,
+        "where": _filter(visit),
+        "movable": [one.task_id for one in tasks[:LISTED] if may_take_fix(one)],
+    }
+
+
+@section.action("parked/latest")
+async def retry_latest(visit: Visit) -> str:
+    task_ids = [*dict.fromkeys(_TASK_ID.findall(visit.text("listed")))]
+    if not 0 < len(task_ids) <= LISTED:
+        raise BadInput("List the parked tasks first.")
+    moves = await check_latest(visit.client, None, task_ids)
+    moved = await move_parked(visit.client, task_ids)
+    return f"Moved {moved:,} of {formats.counted(len(task_ids), 'task')}. {moves}".rstrip()
 
 
 @section.page("resolve", title="Resolve", nav="runs", refresh_ms=0)

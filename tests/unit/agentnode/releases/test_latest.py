@@ -325,6 +325,30 @@ async def test_a_bulk_retry_moves_only_what_matches(site, monkeypatch):
     assert await standing(site, other) == ("DEAD", old)
 
 
+async def test_a_bulk_retry_moves_parked_runs(site):
+    await site.deploy(shop("bad"))
+    *tasks, dead = [await site.start("order", max_attempts=1) for _ in range(3)]
+    parent = await site.start("parent")
+    await site.deploy(shop("bad again", quote="estimate"))
+    for one in *tasks, parent:
+        await site.run(f"coord task retry {one} --latest")
+    await site.deploy(shop("good"))
+    command = "coord task bulk retry --all --yes"
+    assert "only with --latest" in await site.run(f"{command} --state parked", fails=True)
+    command += " --latest"
+    assert "1 task to retry" in await site.run(f"{command} --state dead --dry-run")
+    assert "0 tasks to retry" in await site.run(f"{command} --error absent")
+    said = await site.run(f"{command} --dry-run")
+    assert "4 tasks to retry" in said
+    assert "includes 3 parked tasks" in said
+    assert "the replay differs" in await site.outcome(tasks[0])
+
+    assert "3 tasks retried" in await site.run(f"{command} --state parked --error DIFFERS")
+    assert [await site.outcome(one) for one in tasks] == [["bad", "good"]] * 2
+    assert await site.outcome(parent) == ["bad", "good", "good"]
+    assert await site.outcome(dead) == "DEAD"
+
+
 @pytest.mark.parametrize(
     ("role", "pins", "is_allowed"),
     [

@@ -22,13 +22,13 @@ async def push() -> str:
     return "pushed"
 
 
-def app(*, is_fixed):
+def app(*, is_fixed, text="prepare"):
     agent = Agent()
     step = FunctionType(push.__code__, globals() | {"IS_FIXED": is_fixed})
 
     @agent.task(retry=Retry(1))
     async def child(ctx: Context) -> str:
-        await ctx.step(str.upper, "prepare", key="prepare")
+        await ctx.step(str.upper, text, key="prepare")
         return await ctx.step(step)
 
     @agent.workflow()
@@ -86,6 +86,20 @@ async def test_a_plain_retry_says_that_it_runs_the_old_code(site):
     said = (await site.user.act("task/retry", id=task))["message"]
     assert "runs its old code" in said
     assert f"coord task retry {task} --latest" in said
+
+
+async def test_parked_runs_get_the_deployed_fix(site):
+    await site.deploy(app(is_fixed=False))
+    runs = [await site.start("child") for _ in range(2)]
+    await site.deploy(app(is_fixed=True, text="edited"))
+    for one in runs:
+        await site.user.act("task/retry", id=one, latest=1)
+    await site.deploy(app(is_fixed=True))
+    assert "roll back" not in (await site.user.get("resolve")).text
+    done = await site.user.press(await site.user.get("parked"), LATEST)
+    assert "Moved 2 of 2 tasks" in done["message"]
+    await site.wait()
+    assert [await site.outcome(one) for one in runs] == ["pushed"] * 2
 
 
 async def test_two_current_releases_are_named_and_nothing_changes(site):
