@@ -89,6 +89,12 @@ class Report(Runs):
     held_back: list[str] = field(default_factory=list)  # why, for each declaration
     plans: dict[str, Plan] = field(default_factory=dict)
     excluded: dict[str, str] = field(default_factory=dict)
+    has_unchecked: bool = False  # a run was skipped although the deploy may affect it
+
+    @property
+    def is_conclusive(self) -> bool:
+        """True if the check has a verdict for each unfinished run that the deploy may affect."""
+        return not (self.has_unchecked or self.counts["undecided"])
 
     @property
     def is_safe(self) -> bool:
@@ -114,9 +120,9 @@ class _Deferred(NamedTuple):
 @dataclass(slots=True)
 class Check:
     """One check. Without `types`, it covers all unfinished and dead tasks of the queues. It skips
-    runs that are pinned to another version, or to a release with other source, unless that is in
-    `moved`. If libraries have changed, such a release checks its own runs. With `keep`, it also
-    plans the decisions for the runs that would be parked. It never writes."""
+    runs that are pinned to another version, and a release with other source checks its own runs in
+    this environment, unless either is in `moved`. With `keep`, it also plans the decisions for the
+    runs that would be parked. It never writes."""
 
     registry: Registry
     client: Client
@@ -179,7 +185,8 @@ class Check:
             task_type, _, is_pinned, reason = left.pop(one.task_id)
             found = Preview("behind", reason)
             if one.verdict != "continue":
-                found = Preview(one.verdict, f"{reason}, and {fallback.changes}: {one.cause}")
+                changes = fallback.changes and f", and {fallback.changes}"
+                found = Preview(one.verdict, f"{reason}{changes}: {one.cause}")
             (report.dead if one.is_dead else report).add(one.task_id, task_type, found)
             if one.plan is not None and is_pinned:
                 report.plans[one.task_id] = one.plan
@@ -280,7 +287,7 @@ class Check:
     async def _judge(self, info: TaskInfo) -> tuple[Preview, Runs]:
         """Return the verdict for a run, and where it counts."""
         version = pinned_version(info)
-        runs = self.report.dead if TaskState(info.state) is TaskState.DEAD else self.report
+        runs = self.report.dead if _is_dead(info) else self.report
         if version not in ("", self.registry.version, *self.moved):
             found = Preview("skipped", f"pinned to version {version!r}")
         elif info.return_cause == ReturnCause.LOST_LOCK:
@@ -336,21 +343,21 @@ class Check:
         """Return the verdict for a run that its release may continue."""
         if not info.release or found.verdict not in ("parked", "unhandled"):
             return found
-        problem, is_local, changes, unpack, _ = await self.fallbacks.of(info.release)
-        if is_local:
+        fallback = await self.fallbacks.of(info.release)
+        if fallback.is_local:
             return found  # the replay has used the release's own code
-        if problem:
+        if problem := fallback.problem:
             return found._replace(cause=f"{found.cause}. {_cannot_continue(info.release, problem)}")
         self.report.excluded.pop(info.task_id, None)
         if found.doubt:
             return Preview("undecided", found.doubt)
         reason = found.cause.partition(". ")[0]
-        if changes and not unpack:
-            return Preview(
-                "undecided",
-                f"{reason}, and libraries have changed: {changes}. To replay it, check its"
-                " application with COORD_RELEASE_KEY set",
-            )
+        if fallback.changes and fallback.obstacle:
+            changed = f"{reason}, and libraries have changed: {fallback.changes}"
+            return Preview("undecided", f"{changed}. It was not replayed: {fallback.obstacle}")
+        if fallback.obstacle and found.cause == PINNED:
+            self.report.has_unchecked |= not (fallback.is_foreign or _is_dead(info))
+            return Preview("skipped", f"{PINNED}, and was not checked: {fallback.obstacle}")
         return Preview("behind", reason)
 
     async def _preview(self, reading: Awaitable[Recording]) -> Preview:
@@ -426,6 +433,10 @@ async def _run_all(jobs: AsyncIterator[_Job], on_done: Callable[[], None] = lamb
     finally:
         for one in running:
             one.cancel()
+
+
+def _is_dead(info: TaskInfo) -> bool:
+    return TaskState(info.state) is TaskState.DEAD
 
 
 def _cannot_continue(release: str, problem: str) -> str:

@@ -102,7 +102,10 @@ def check(
         ),
     ] = None,
     strict: Annotated[
-        bool, typer.Option("--strict", help="Also exit with 1 if a run is undecided")
+        bool,
+        typer.Option(
+            "--strict", help="Also exit with 1 if a run is undecided, or its release was not loaded"
+        ),
     ] = False,
     run_timeout: Annotated[
         str,

@@ -73,7 +73,7 @@ async def check(
     async with _client(endpoints) as client:
         with _progress() as on_progress:
             report = await Check(registry, client, queues, entry=module, **options).run(on_progress)
-    has_passed = report.is_safe and not (strict and report.counts["undecided"])
+    has_passed = report.is_safe and (report.is_conclusive or not strict)
     shown = text.check_text(report, queues, module), text.check_json(report, queues)
     return Answer(has_passed, *shown, report)
 
@@ -99,7 +99,7 @@ async def keep(checked: Answer, endpoints: str, *, strict: bool, dry_run: bool) 
                         sys.stderr.write(f"{so_far} resolved; repeat the command for the rest\n")
                     raise
     return Answer(
-        report.is_safe_after(kept=kept) and not (strict and report.counts["undecided"]),
+        report.is_safe_after(kept=kept) and (report.is_conclusive or not strict),
         text.keep_text(report, failed, dry_run=dry_run),
         {**checked.json, "keep": text.keep_json(report, failed, dry_run=dry_run)},
     )

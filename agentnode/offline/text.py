@@ -99,10 +99,11 @@ def replay_json(
 
 def check_text(report: Report, queues: Sequence[str], module: str) -> str:
     """Return the counts of a check, each with its causes."""
-    lines = [f"Checked {counted(report.counts.total(), 'run')} in {', '.join(queues)}."]
-    lines += _verdict_lines(report, always=("continue", "parked"))
-    if dead := report.dead.counts.total():
-        lines.append(f"Also checked {counted(dead, 'dead run')}. After a retry:")
+    lines = [f"Checked {_checked(report, 'run')} in {', '.join(queues)}."]
+    has_only_skipped = 0 < report.counts["skipped"] == report.counts.total()
+    lines += _verdict_lines(report, always=() if has_only_skipped else ("continue", "parked"))
+    if report.dead.counts:
+        lines.append(f"Also checked {_checked(report.dead, 'dead run')}. After a retry:")
         lines += _verdict_lines(report.dead)
     groups = [*_sorted(report), *_sorted(report.dead)]
     lines += [f"Error: {one}" for one in (*report.held_back, *report.errors)]
@@ -112,6 +113,11 @@ def check_text(report: Report, queues: Sequence[str], module: str) -> str:
         replay = command_line("agentnode replay", module, first.task_ids[0])
         lines.append(f"To see a difference, run: {replay}")
     return "\n".join(map(escape_line, lines))
+
+
+def _checked(runs: Runs, noun: str) -> str:
+    total, skipped = runs.counts.total(), runs.counts["skipped"]
+    return f"{total - skipped:,} of {counted(total, noun)}" if skipped else counted(total, noun)
 
 
 def _verdict_lines(runs: Runs, always: Sequence[Verdict] = ()) -> Iterator[str]:

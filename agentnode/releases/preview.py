@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from agentnode.base.identity import release_keys
 from agentnode.errors import LoadError
@@ -18,6 +18,9 @@ from agentnode.releases.source import Source
 from agentnode.releases.store import download
 from agentnode.releases.unpacking import unpack
 from coord.client import Client, PermissionDeniedError
+from coord.security.credentials import RELEASE_KEY_VARIABLE
+
+_NO_KEY: Final = f"its code is loaded only with the workers' {RELEASE_KEY_VARIABLE}"
 
 
 class Fallback(NamedTuple):
@@ -26,8 +29,10 @@ class Fallback(NamedTuple):
     problem: str = ""  # why it could not start the release
     is_local: bool = False  # a pinned release has the local source, so its runs can be replayed
     changes: str = ""  # how the libraries differ from those of the release
-    unpack: Callable[[Path], None] | None = None  # if its own code must show what those changes do
+    unpack: Callable[[Path], None] | None = None  # if its own code can replay its runs
     pinned: Manifest | None = None
+    obstacle: str = ""  # why it has neither the local source nor `unpack`
+    is_foreign: bool = False  # it belongs to another application
 
 
 class Fallbacks:
@@ -73,16 +78,20 @@ class Fallbacks:
         """Compare a release with the local source and libraries."""
         old = archive.manifest
         changes = ", ".join(old.changed_libraries())
-        with suppress(LoadError):
+        try:
             entry = self._entry or old.entry
             own = own_release(self._registry, old.queues, entry, pins=old.is_pinned)
             local = own.archive.manifest
             if old.is_pinned and (local.files, local.digest) == (old.files, old.digest):
                 own.follow_paths()
                 return Fallback(is_local=True)
-            if changes and is_verified and local.is_related(old):
-                return Fallback(changes=changes, unpack=partial(unpack, archive, own))
-        return Fallback(changes=changes)
+        except LoadError as error:
+            return Fallback(changes=changes, obstacle=str(error))
+        if not local.is_related(old):
+            return Fallback(obstacle=f"it belongs to {old.entry}", is_foreign=True)
+        if not is_verified:
+            return Fallback(changes=changes, obstacle=_NO_KEY)
+        return Fallback(changes=changes, unpack=partial(unpack, archive, own))
 
     def _own_digest(self, modules: tuple[str, ...]) -> str:
         if modules not in self._digests:

@@ -1,4 +1,4 @@
-"""Pinned runs get the libraries of the latest deploy, and `agentnode check` predicts the result."""
+"""Pinned runs get the latest libraries and settings, and `agentnode check` predicts the result."""
 
 import asyncio
 import json
@@ -41,7 +41,7 @@ if version == 6:
 
 @agent.task()
 async def dumped(ctx: Context) -> None:
-    await ctx.step(str, provider.Usage(tokens=5).model_dump())
+    await ctx.step(str, [provider.Usage(tokens=5).model_dump(), os.getenv("TOKENS")])
     await ctx.wait("go")
 
 
@@ -117,11 +117,25 @@ async def test_check_finds_and_keeps_the_runs_that_an_upgrade_would_park(
             assert (task.parked, task.result) == ("", b"null")
 
 
+async def test_check_replays_pinned_runs_with_the_new_settings(tmp_path, waiting):
+    _, client, ids = waiting
+    folder, env = deploy(client, tmp_path / "new", 1, EDITED)
+    done = await check(folder, {**env, "TOKENS": "7"}, "--output=json")
+    report = json.loads(done.stdout)
+    (cause,) = [one for one in report["causes"] if one["verdict"] == "parked"]
+    assert (done.returncode, cause["task_ids"], report["behind"]) == (1, ids[:1], 1)
+
+
 async def test_check_says_why_it_has_not_replayed_a_release(tmp_path, waiting):
     _, client, _ = waiting
     edited = await check(*deploy(client, tmp_path / "edited", 1, EDITED))
     assert "2 would stay on an earlier release" in edited.stdout
     assert "To see a difference" not in edited.stdout
+
+    folder, env = deploy(client, tmp_path / "skipped", 1, EDITED)
+    skipped = await check(folder, {**env, "COORD_RELEASE_KEY": ""}, "--strict")
+    assert skipped.returncode == 1
+    assert "Checked 0 of 2 runs in default.\n2 skipped\n" in skipped.stdout
 
     folder, env = deploy(client, tmp_path / "keyless", 2, EDITED)
     keyless = await check(folder, {**env, "COORD_RELEASE_KEY": ""}, "--output=json")
