@@ -318,7 +318,9 @@ class Check:
     async def _preview_retry(self, info: TaskInfo) -> tuple[Preview, Runs]:
         """Return what a retry of a dead run would do, and where that counts. It fails the check if
         the code stops the run, other than with the error that the run has died of. The cluster
-        takes no decision about a dead run, so with `keep`, being parked is accepted."""
+        takes no decision about a dead run, so with `keep`, being parked is accepted.
+
+        A preview stops at the last recorded outcome, so it does not get past the run's failure."""
         try:
             dead = await recording_of(self.client, info)
             claim = dead.claim._replace(attempt=1, lost_leases=0)
@@ -327,6 +329,9 @@ class Check:
             self._warn_of_shared_keys(retried, found)
         except _UNREADABLE as error:
             return _unreadable(error), self.report.dead
+        if found.verdict == "continue":
+            error = portable(dead.error).partition("\n")[0]
+            found = Preview("undecided", f"it fits the code, but may fail again with: {error}")
         found = await self._with_release(info, found)
         is_stopped = {
             "parked": not self.keep,
