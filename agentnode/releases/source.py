@@ -13,7 +13,7 @@ import os
 import re
 import sys
 import sysconfig
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
 from importlib import metadata
@@ -101,7 +101,7 @@ class Source:
 
     def packages(self) -> dict[str, str]:
         """Return the versions of the installed distributions that the source imports."""
-        owners = metadata.packages_distributions() if self._libraries else {}
+        owners = _owners_of({one.partition(".")[0] for one in self._libraries})
         names = set[str]()
         for module in self._libraries:
             found = [one for one in owners.get(module.partition(".")[0], ()) if one]
@@ -216,6 +216,19 @@ class Source:
 def _prompts_below(folder: Path) -> Iterator[Path]:
     found = (one for name in _PROMPT_FOLDERS for one in _walk(folder / name))
     return (one for one in found if _IN_PROMPT_FOLDER.fullmatch(one.name))
+
+
+def _owners_of(tops: Collection[str]) -> dict[str, list[str]]:
+    """Return the distributions that have these top-level names. `metadata.packages_distributions`
+    takes seconds in a large environment, because it looks at every installed file."""
+    owners: dict[str, list[str]] = {}
+    in_record = re.compile(rf"\n({'|'.join(map(re.escape, tops))})[/.]")
+    for one in metadata.distributions() if tops else ():
+        declared = (one.read_text("top_level.txt") or "").split()
+        found = declared or in_record.findall(f"\n{one.read_text('RECORD') or ''}")
+        for top in set(found).intersection(tops):
+            owners.setdefault(top, []).append(one.name)
+    return owners
 
 
 def _providers(module: str, distributions: Sequence[str]) -> list[str]:

@@ -64,9 +64,6 @@ def release_in(monkeypatch):
             patch.chdir(folder)
             prepare()
             patch.setattr(sys, "path", list(sys.path))
-            patch.setattr(
-                "importlib.metadata.packages_distributions", lambda: {"pytest": ["pytest"]}
-            )
             registry = load_registry("kept_app.py")
             loaded = {"kept_app": sys.modules.pop("kept_app"), "pytest": pytest}
             with monkeypatch.context() as inner:
