@@ -102,7 +102,9 @@ class Project:
             for name in names:
                 if name in source.imported:
                     imported[(place / name).as_posix()] = root / name
-                elif not (is_inside or has_secret_name(root / name)) and self._is_in_scope(root / name):
+                elif not (is_inside or has_secret_name(root / name)) and self._is_in_scope(
+                    root / name
+                ):
                     self.files[(place / name).as_posix()] = root / name
         for name in sorted(self.files.keys() - imported.keys()):
             if secret := secret_in(self.files[name]):
@@ -169,7 +171,9 @@ class Project:
             start = file.read(_SNIFFED_BYTES)
         if start.startswith(b"SQLite format 3\0"):
             return "database"
-        is_text = self._tracked is not None or "\0" not in start.decode(encoding_of(start), "replace")
+        is_text = self._tracked is not None or "\0" not in start.decode(
+            encoding_of(start), "replace"
+        )
         return "" if is_text else "not text"
 
 

@@ -227,7 +227,8 @@ def _owners_of(tops: Collection[str]) -> dict[str, list[str]]:
         declared = (one.read_text("top_level.txt") or "").split()
         found = declared or in_record.findall(f"\n{one.read_text('RECORD') or ''}")
         for top in set(found).intersection(tops):
-            owners.setdefault(top, []).append(one.name)
+            with suppress(metadata.MetadataNotFound):  # the remains of an installation
+                owners.setdefault(top, []).append(one.name)
     return owners
 
 

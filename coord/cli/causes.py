@@ -17,6 +17,7 @@ from coord.client.diagnosis.failures import (
     failed_receiver,
     has_failed,
 )
+from coord.client.diagnosis.releases import is_pinned
 from coord.client.diagnosis.runs import AnyRun, described, id_of, read_run
 from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.mailboxes.types import MAILBOX_LABEL
@@ -28,7 +29,6 @@ from coord.client.tasks.parked import (
     is_resolvable,
     reason_text,
 )
-from coord.client.diagnosis.releases import is_pinned
 from coord.common.advice import cited, command_line, in_quotes
 from coord.common.causes import (
     NOT_CAUSED_BY_CODE,

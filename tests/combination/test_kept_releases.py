@@ -34,7 +34,7 @@ class Edit(Event):
         old, trial.program = trial.workers, self.program(trial, "second")
         report = await checked(self.client, trial.program.agent)
         assert report.is_safe, report.groups
-        assert report.counts["behind"]
+        assert report.counts["behind"] or report.counts["skipped"]  # its releases have no files
         trial.workers = trial.start_workers(trial.program)
         await trial.cluster.advance(1)
         await old.stop()

@@ -9,12 +9,12 @@ from typing import Any
 
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.client import Blocker, ConcurrencyStrategy, Relatives
+from coord.client.diagnosis.releases import is_pinned
 from coord.client.journal_types import LOCK_SIGNAL
 from coord.client.tasks.awaited import wait_text
 from coord.client.tasks.parked import reason_text
 from coord.client.types import Task, TaskExplanation, TaskState
 from coord.common.advice import cited
-from coord.client.diagnosis.releases import is_pinned
 from coord.common.causes import OF_REPLAY, remedy_for
 from coord.common.terminal.text import duration, gist
 from coord.pb.task_pb2 import Awaited

@@ -31,7 +31,7 @@ def is_pinned(task: Task) -> bool:
 
 
 async def task_retry_notice(client: Client, task_id: str) -> str:
-    """Return the note for a plain retry that runs the task's old code, or "". Ask before the retry."""
+    """Return the note that a plain retry runs the task's old code, or "". Ask before the retry."""
     with suppress(CoordError):
         task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
         if await keeps_old_code(client, task):

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from coord.client.diagnosis.latest import retry_latest
-from coord.client.diagnosis.releases import is_pinned, task_retry_notice
 from coord.client.diagnosis.locks import step_retry_notice
+from coord.client.diagnosis.releases import is_pinned, task_retry_notice
 from coord.client.tasks.paid_steps import paid_notice
 from coord.client.tasks.parked import consequences
 from coord.web.dashboard.section import Section

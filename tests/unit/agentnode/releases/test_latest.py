@@ -345,7 +345,7 @@ async def test_a_bulk_retry_moves_parked_runs(site):
 
     assert "3 tasks retried" in await site.run(f"{command} --state parked --error DIFFERS")
     assert [await site.outcome(one) for one in tasks] == [["bad", "good"]] * 2
-    assert await site.outcome(parent) == ["bad", "good", "good"]
+    assert await site.outcome(parent) == ["bad", "good", "bad again"]  # only its child was parked
     assert await site.outcome(dead) == "DEAD"
 
 

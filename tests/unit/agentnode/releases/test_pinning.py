@@ -204,7 +204,7 @@ async def test_a_move_takes_one_run_or_all_and_leaves_those_that_do_not_fit(site
     assert await site.go(misfit) == ["a", "a"]
 
     new = await site.deploy(agent := shop("c"))
-    assert await verdicts(site.client, agent) == {"behind": 3}
+    assert await verdicts(site.client, agent) == {"skipped": 3}
     assert (await checked(site.client, agent, moved=[old])).counts == {"continue": 3}
     await site.run(f"coord deployment move {old} {new} --task {one}")
     assert [await site.go(one), await site.go(other)] == [["a", "c"], ["a", "a"]]

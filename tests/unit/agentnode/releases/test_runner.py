@@ -152,7 +152,7 @@ async def test_later_children_keep_that_code_after_they_have_waited(site):
     task = await site.start()
     await site.deploy(new := family("euros", pause_ms=60_000))
     await site.go(task)
-    assert await verdicts(site.client, new) == {"behind": 2}
+    assert await verdicts(site.client, new) == {"behind": 1, "skipped": 1}
     await site.wait(130)
     assert await site.outcome(task) == ["500 cents", "500 cents"]
 

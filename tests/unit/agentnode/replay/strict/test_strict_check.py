@@ -135,7 +135,7 @@ async def test_the_verdict_is_the_workers(cluster, tmp_path, edit, pause, keeps)
     ledger = list(app.ledger)
     report = await checked(cluster.client, app.agent, keep=keeps)
     assert app.ledger == ledger
-    is_open = pause in ("nested", "dead") and expected == "continue"  # only running the step would tell
+    is_open = pause in ("nested", "dead") and expected == "continue"  # only the step would tell
     assert verdict_of(report) == ("undecided" if is_open else expected)
     if not keeps:
         assert report.is_safe is (expected == "continue")
@@ -156,11 +156,14 @@ async def test_a_run_that_has_only_begun_to_wait_is_checked(cluster, tmp_path):
 @pytest.mark.parametrize("failing", ["1 / 0", "await ctx.step(divmod, 1, 0)"])
 @pytest.mark.parametrize("before", ["pass", "await ctx.step(str, 1)"])
 async def test_a_dead_run_is_not_promised_to_continue(cluster, tmp_path, before, failing):
-    source = f"agent = Agent()\n@agent.task()\nasync def work(ctx: Context):\n    {before}; {failing}"
+    source = (
+        f"agent = Agent()\n@agent.task()\nasync def work(ctx: Context):\n    {before}; {failing}"
+    )
     app = await started(cluster, tmp_path, "dead", source=source)
     await cluster.advance(hours=1)
     report = await checked(cluster.client, app.agent)
-    assert (report.is_safe, report.is_conclusive, report.dead.counts) == (True, True, {"undecided": 1})
+    assert (report.is_safe, report.is_conclusive) == (True, True)
+    assert report.dead.counts == {"undecided": 1}
     assert "may fail again with: ZeroDivisionError" in check_text(report, ["default"], "app.py")
     assert await continued(app, "dead") == "failed"
 
