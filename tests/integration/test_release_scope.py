@@ -82,7 +82,9 @@ def repository(folder, name, *, is_large):
 
 def dry_run(folder, module, **env):
     command = [sys.executable, "-m", "agentnode", "run", module, "--pin-releases", "--dry-run"]
-    return subprocess.run(command, cwd=folder, env=os.environ | env, capture_output=True, text=True, check=False)
+    return subprocess.run(
+        command, cwd=folder, env=os.environ | env, capture_output=True, text=True, check=False
+    )
 
 
 def files_in(done):

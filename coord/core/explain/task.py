@@ -168,7 +168,11 @@ def explain_task(
     found += journal_findings(state, task) if reads_journal else []
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
     summary = f"Task {task_id}: {'; '.join(said for _, said in found if said)}."
-    if PARKED in reasons and not is_pinned(task) and (advice := split_advice(parked_reason(task))[1]):
+    if (
+        PARKED in reasons
+        and not is_pinned(task)
+        and (advice := split_advice(parked_reason(task))[1])
+    ):
         summary += f" {advice}."  # to roll back
     held, lead = tuple(blockers), _completed(lead, state, task, child, blockers)
     return Explanation(
