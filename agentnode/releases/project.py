@@ -44,11 +44,11 @@ class Project:
 
     def __init__(self, source: Source) -> None:
         self._source = source
-        roots, entry = [one.resolve() for one in source.roots], next(iter(source.files))
-        self.top, tracked = _locate(roots[0], entry)
+        roots = [one.resolve() for one in source.roots]
+        self.top, tracked = _locate(roots[0], next(iter(source.files)))
         self.is_shared = is_shared(self.top)
         self._docker = Ignore([*_docker_patterns(self.top)])
-        self._entry_folder = (roots[0] / entry).parent
+        self._entry_folder = source.entry_folder.resolve()
         self._needed: set[Path] | None = None  # with their folders, if the project is narrowed
         if self.is_shared and self.top.name:
             self._narrow(roots, tracked, f"{self.top} has more than this project")

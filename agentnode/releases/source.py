@@ -86,6 +86,7 @@ class Source:
             self._add_loaded(name)
         if not self.files:
             raise LoadError(f"module {modules[0]!r} has no Python source file to keep")
+        self.entry_folder = Path(os.path.abspath(_file_of(modules[0]))).parent
         self._follow_imports()
         packages = sorted(self._homes)
         for name in sorted(set(sys.modules).difference(_MAIN)):  # it may have computed their names
