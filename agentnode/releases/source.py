@@ -125,7 +125,10 @@ class Source:
     def _add_loaded(self, module: str) -> None:
         if not (file := _file_of(module)):
             return
-        path, parts = Path(os.path.abspath(file)), importable_name(module).split(".")
+        parts = importable_name(module).split(".")
+        if "/site-packages/" in file and parts[0] not in self._tops:
+            return  # one of thousands, for which the paths below would be slow
+        path = Path(os.path.abspath(file))
         found = (path.parent if path.stem == "__init__" else path.with_suffix("")).parts
         root = Path(*found[: -len(parts)])
         if list(found[-len(parts) :]) == parts and self._is_own(parts[0], root):
