@@ -45,6 +45,15 @@ def editions(names: list[str]) -> dict:
 async def reply(ctx: Context) -> dict:
     return await ctx.step(editions, await ctx.wait("go"))
 """
+MINIMAL = """
+from agentnode import Agent
+
+agent = Agent()
+
+
+@agent.task()
+def work() -> None: ...
+"""
 INNER = """
 from pathlib import Path
 
@@ -98,9 +107,9 @@ def test_a_large_repository_gives_the_entry_folder_and_what_it_imports(tmp_path)
     assert files_in(done) == {"shop/app.py", "shop/terms.md", "shop/plugin.py", *NEEDED}
     assert "the whole project is too large" in done.stdout
 
-    write(tmp_path, {"common/jobs/main.py": "import agentnode\nagent = agentnode.Agent()"})
+    write(tmp_path, {"common/jobs/main.py": MINIMAL})
     git(tmp_path, "add", "common")
-    in_package = dry_run(tmp_path, "common.jobs.main", AGENTNODE_QUEUES="default")
+    in_package = dry_run(tmp_path, "common.jobs.main")
     assert files_in(in_package) == {"common/__init__.py", "common/jobs/main.py"}
 
     (tmp_path / "shop/terms.md").write_bytes(b" " * MAX_SOURCE_BYTES)
