@@ -44,6 +44,7 @@ _MAX_CAUSES: Final = 200
 _OTHER_CAUSES: Final = "other causes"
 _PARTICULARS: Final = re.compile(r" \(call \d+\)|\b(?:t?\d+|[0-9a-f]{16,})\b|input_value=.*")
 PINNED: Final = "it is pinned to its release"
+_NOT_REPLAYED: Final = Preview("parked", PINNED)  # the local code never gets such a run
 _UNREADABLE: Final = (RecordingError, NotFoundError, PermissionDeniedError)
 
 _Job = Callable[[], Awaitable[None]]
@@ -296,7 +297,7 @@ class Check:
             if self.keep:
                 self.report.excluded[info.task_id] = reason
         elif await self._needs_release(info):
-            found = await self._with_release(info, Preview("parked", PINNED))
+            found = await self._with_release(info, _NOT_REPLAYED)
         elif runs is self.report:
             found = await self._preview(recording_of(self.client, info))
             if info.task_id not in self.report.plans:  # otherwise it moves to the new code
@@ -360,7 +361,7 @@ class Check:
         if fallback.changes and fallback.obstacle:
             changed = f"{reason}, and libraries have changed: {fallback.changes}"
             return Preview("undecided", f"{changed}. It was not replayed: {fallback.obstacle}")
-        if fallback.obstacle and found.cause == PINNED:
+        if fallback.obstacle and found is _NOT_REPLAYED:
             self.report.has_unchecked |= not (fallback.is_foreign or _is_dead(info))
             return Preview("skipped", f"{PINNED}, and was not checked: {fallback.obstacle}")
         return Preview("behind", reason)
