@@ -44,6 +44,7 @@ _MAX_CAUSES: Final = 200
 _OTHER_CAUSES: Final = "other causes"
 _PARTICULARS: Final = re.compile(r" \(call \d+\)|\b(?:t?\d+|[0-9a-f]{16,})\b|input_value=.*")
 PINNED: Final = "it is pinned to its release"
+_NOT_REPLAYED: Final = Preview("parked", PINNED)  # the local code never gets such a run
 _UNREADABLE: Final = (RecordingError, NotFoundError, PermissionDeniedError)
 
 _Job = Callable[[], Awaitable[None]]
@@ -89,6 +90,12 @@ class Report(Runs):
     held_back: list[str] = field(default_factory=list)  # why, for each declaration
     plans: dict[str, Plan] = field(default_factory=dict)
     excluded: dict[str, str] = field(default_factory=dict)
+    has_unchecked: bool = False  # a run was skipped although the deploy may affect it
+
+    @property
+    def is_conclusive(self) -> bool:
+        """True if the check has a verdict for each unfinished run that the deploy may affect."""
+        return not (self.has_unchecked or self.counts["undecided"])
 
     @property
     def is_safe(self) -> bool:
@@ -114,9 +121,9 @@ class _Deferred(NamedTuple):
 @dataclass(slots=True)
 class Check:
     """One check. Without `types`, it covers all unfinished and dead tasks of the queues. It skips
-    runs that are pinned to another version, or to a release with other source, unless that is in
-    `moved`. If libraries have changed, such a release checks its own runs. With `keep`, it also
-    plans the decisions for the runs that would be parked. It never writes."""
+    runs that are pinned to another version, and a release with other source checks its own runs in
+    this environment, unless either is in `moved`. With `keep`, it also plans the decisions for the
+    runs that would be parked. It never writes."""
 
     registry: Registry
     client: Client
@@ -179,7 +186,8 @@ class Check:
             task_type, _, is_pinned, reason = left.pop(one.task_id)
             found = Preview("behind", reason)
             if one.verdict != "continue":
-                found = Preview(one.verdict, f"{reason}, and {fallback.changes}: {one.cause}")
+                changes = fallback.changes and f", and {fallback.changes}"
+                found = Preview(one.verdict, f"{reason}{changes}: {one.cause}")
             (report.dead if one.is_dead else report).add(one.task_id, task_type, found)
             if one.plan is not None and is_pinned:
                 report.plans[one.task_id] = one.plan
@@ -280,7 +288,7 @@ class Check:
     async def _judge(self, info: TaskInfo) -> tuple[Preview, Runs]:
         """Return the verdict for a run, and where it counts."""
         version = pinned_version(info)
-        runs = self.report.dead if TaskState(info.state) is TaskState.DEAD else self.report
+        runs = self.report.dead if _is_dead(info) else self.report
         if version not in ("", self.registry.version, *self.moved):
             found = Preview("skipped", f"pinned to version {version!r}")
         elif info.return_cause == ReturnCause.LOST_LOCK:
@@ -289,7 +297,7 @@ class Check:
             if self.keep:
                 self.report.excluded[info.task_id] = reason
         elif await self._needs_release(info):
-            found = await self._with_release(info, Preview("parked", PINNED))
+            found = await self._with_release(info, _NOT_REPLAYED)
         elif runs is self.report:
             found = await self._preview(recording_of(self.client, info))
             if info.task_id not in self.report.plans:  # otherwise it moves to the new code
@@ -311,7 +319,9 @@ class Check:
     async def _preview_retry(self, info: TaskInfo) -> tuple[Preview, Runs]:
         """Return what a retry of a dead run would do, and where that counts. It fails the check if
         the code stops the run, other than with the error that the run has died of. The cluster
-        takes no decision about a dead run, so with `keep`, being parked is accepted."""
+        takes no decision about a dead run, so with `keep`, being parked is accepted.
+
+        A preview stops at the last recorded outcome, so it does not get past the run's failure."""
         try:
             dead = await recording_of(self.client, info)
             claim = dead.claim._replace(attempt=1, lost_leases=0)
@@ -320,6 +330,9 @@ class Check:
             self._warn_of_shared_keys(retried, found)
         except _UNREADABLE as error:
             return _unreadable(error), self.report.dead
+        if found.verdict == "continue":
+            error = portable(dead.error).partition("\n")[0]
+            found = Preview("undecided", f"it fits the code, but may fail again with: {error}")
         found = await self._with_release(info, found)
         is_stopped = {
             "parked": not self.keep,
@@ -336,21 +349,21 @@ class Check:
         """Return the verdict for a run that its release may continue."""
         if not info.release or found.verdict not in ("parked", "unhandled"):
             return found
-        problem, is_local, changes, unpack, _ = await self.fallbacks.of(info.release)
-        if is_local:
+        fallback = await self.fallbacks.of(info.release)
+        if fallback.is_local:
             return found  # the replay has used the release's own code
-        if problem:
+        if problem := fallback.problem:
             return found._replace(cause=f"{found.cause}. {_cannot_continue(info.release, problem)}")
         self.report.excluded.pop(info.task_id, None)
         if found.doubt:
             return Preview("undecided", found.doubt)
         reason = found.cause.partition(". ")[0]
-        if changes and not unpack:
-            return Preview(
-                "undecided",
-                f"{reason}, and libraries have changed: {changes}. To replay it, check its"
-                " application with COORD_RELEASE_KEY set",
-            )
+        if fallback.changes and fallback.obstacle:
+            changed = f"{reason}, and libraries have changed: {fallback.changes}"
+            return Preview("undecided", f"{changed}. It was not replayed: {fallback.obstacle}")
+        if fallback.obstacle and found is _NOT_REPLAYED:
+            self.report.has_unchecked |= not (fallback.is_foreign or _is_dead(info))
+            return Preview("skipped", f"{PINNED}, and was not checked: {fallback.obstacle}")
         return Preview("behind", reason)
 
     async def _preview(self, reading: Awaitable[Recording]) -> Preview:
@@ -426,6 +439,10 @@ async def _run_all(jobs: AsyncIterator[_Job], on_done: Callable[[], None] = lamb
     finally:
         for one in running:
             one.cancel()
+
+
+def _is_dead(info: TaskInfo) -> bool:
+    return TaskState(info.state) is TaskState.DEAD
 
 
 def _cannot_continue(release: str, problem: str) -> str:

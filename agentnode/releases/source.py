@@ -13,7 +13,7 @@ import os
 import re
 import sys
 import sysconfig
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
 from importlib import metadata
@@ -67,7 +67,10 @@ def importable_name(module: str) -> str:
 
 class Source:
     """The application that these loaded `modules` belong to. `files` maps the paths in a release to
-    those on disk, and `roots` are the folders that they are relative to."""
+    those on disk, and `roots` are the folders that they are relative to.
+
+    Of the `files`, it imports those in `imported`, and may reach those in `importable` with a name
+    that it computes. `names` has the parts of its strings that could name a file or a folder."""
 
     def __init__(self, modules: Sequence[str]) -> None:
         self.files: dict[str, Path] = {}
@@ -76,16 +79,21 @@ class Source:
         self._libraries: set[str] = set()
         self._homes: dict[str, list[Path]] = {}  # the roots of each top-level name
         self._unread: list[str] = []
+        self._searched: set[str] = set()  # the packages of imports with a computed name
+        self.names: set[str] = set()
         for name in modules:
             self._add_loaded(name)
         if not self.files:
             raise LoadError(f"module {modules[0]!r} has no Python source file to keep")
+        self.entry_folder = Path(os.path.abspath(_file_of(modules[0]))).parent
         self._follow_imports()
         packages = sorted(self._homes)
         for name in sorted(set(sys.modules).difference(_MAIN)):  # it may have computed their names
             self._add_loaded(name)
         self._follow_imports()
         self.imported = set(self.files)
+        self._follow_computed_imports()
+        self.importable = set(self.files)
         for top in packages:
             for root in self._homes[top]:
                 self._include(root, (one for one in _walk(root / top) if one.suffix == ".py"))
@@ -93,7 +101,7 @@ class Source:
 
     def packages(self) -> dict[str, str]:
         """Return the versions of the installed distributions that the source imports."""
-        owners = metadata.packages_distributions() if self._libraries else {}
+        owners = _owners_of({one.partition(".")[0] for one in self._libraries})
         names = set[str]()
         for module in self._libraries:
             found = [one for one in owners.get(module.partition(".")[0], ()) if one]
@@ -116,7 +124,10 @@ class Source:
     def _add_loaded(self, module: str) -> None:
         if not (file := _file_of(module)):
             return
-        path, parts = Path(os.path.abspath(file)), importable_name(module).split(".")
+        parts = importable_name(module).split(".")
+        if "/site-packages/" in file and parts[0] not in self._tops:
+            return  # one of thousands, for which the paths below would be slow
+        path = Path(os.path.abspath(file))
         found = (path.parent if path.stem == "__init__" else path.with_suffix("")).parts
         root = Path(*found[: -len(parts)])
         if list(found[-len(parts) :]) == parts and self._is_own(parts[0], root):
@@ -142,7 +153,8 @@ class Source:
         while self._unread:
             name = self._unread.pop()
             nodes = _nodes_in(self.files[name])
-            self._add_scripts(name, nodes)
+            self._add_names(name, nodes)
+            self._searched.update(_searched_in(nodes, name.split("/")[:-1]))
             for module in _imports_in(nodes, name.split("/")[:-1]):
                 parts = module.split(".")
                 if parts[0] not in self._homes:
@@ -152,10 +164,26 @@ class Source:
                 for root in self._homes[parts[0]]:
                     self._add_module(root, parts)
 
-    def _add_scripts(self, name: str, nodes: Sequence[ast.AST]) -> None:
+    def _follow_computed_imports(self) -> None:
+        """Add the modules of each package that such an import searches, and what they import."""
+        done = {""}
+        while packages := sorted(self._searched - done):
+            done.update(packages)
+            for parts in [one.split(".") for one in packages]:
+                for root in self._homes.get(parts[0], ()):
+                    folder = root.joinpath(*parts)
+                    modules = [one.stem for one in _files(folder) if one.suffix == ".py"]
+                    inner = {one.parent.name for one in folder.glob("*/__init__.py")}
+                    for module in (*modules, *sorted(inner - _SKIPPED_FOLDERS)):
+                        self._add_module(root, [*parts, module])
+            self._follow_imports()
+
+    def _add_names(self, name: str, nodes: Sequence[ast.AST]) -> None:
         """Add the Python files that a module names in strings, from its folder and those above it.
         It may run them in subprocesses, and a release gets no links to newer Python files there."""
-        texts = {str(one.value) for one in nodes if isinstance(one, ast.Constant)}
+        values = (one.value for one in nodes if isinstance(one, ast.Constant))
+        texts = {one for one in values if isinstance(one, str)}
+        self.names.update(part for one in texts for part in one.split("/"))
         named = {one.rpartition("/")[2] for one in texts if one.endswith(".py")}
         root = self.files[name].parents[name.count("/")]
         for folder in Path(name).parents if named else ():
@@ -185,6 +213,20 @@ class Source:
 def _prompts_below(folder: Path) -> Iterator[Path]:
     found = (one for name in _PROMPT_FOLDERS for one in _walk(folder / name))
     return (one for one in found if _IN_PROMPT_FOLDER.fullmatch(one.name))
+
+
+def _owners_of(tops: Collection[str]) -> dict[str, list[str]]:
+    """Return the distributions that have these top-level names. `metadata.packages_distributions`
+    takes seconds in a large environment, because it looks at every installed file."""
+    owners: dict[str, list[str]] = {}
+    in_record = re.compile(rf"\n({'|'.join(map(re.escape, tops))})[/.]")
+    for one in metadata.distributions() if tops else ():
+        declared = (one.read_text("top_level.txt") or "").split()
+        found = declared or in_record.findall(f"\n{one.read_text('RECORD') or ''}")
+        for top in set(found).intersection(tops):
+            with suppress(metadata.MetadataNotFound):  # the remains of an installation
+                owners.setdefault(top, []).append(one.name)
+    return owners
 
 
 def _providers(module: str, distributions: Sequence[str]) -> list[str]:
@@ -271,11 +313,29 @@ def _imports_in(nodes: Sequence[ast.AST], package: Sequence[str]) -> Iterator[st
                 ".".join(filter(None, [*base, node.module, one.name])) for one in node.names
             )
         elif isinstance(node, ast.Call) and node.args and _is_import_call(node.func):
-            first = node.args[0]
-            start = first.values[0] if isinstance(first, ast.JoinedStr) and first.values else first
-            text = str(start.value).removesuffix(".") if isinstance(start, ast.Constant) else ""
+            text = _start_of(node.args[0]).removesuffix(".")
             if all(one.isidentifier() for one in text.split(".")):
                 yield text
+
+
+def _searched_in(nodes: Sequence[ast.AST], package: Sequence[str]) -> Iterator[str]:
+    """Yield the package that each import with a computed or relative name probably searches: the
+    one with which the name begins, or else the file's own."""
+    for node in nodes:
+        if isinstance(node, ast.Call) and node.args and _is_import_call(node.func):
+            start = _start_of(node.args[0])
+            if not isinstance(node.args[0], ast.Constant) or start.startswith("."):
+                named = start.rpartition(".")[0]
+                is_named = all(one.isidentifier() for one in named.split("."))
+                yield named if is_named else ".".join(package)
+
+
+def _start_of(name: ast.expr) -> str:
+    """Return the constant text with which a string begins."""
+    while isinstance(name, ast.BinOp):
+        name = name.left
+    start = name.values[0] if isinstance(name, ast.JoinedStr) and name.values else name
+    return str(start.value) if isinstance(start, ast.Constant) else ""
 
 
 def _is_import_call(function: ast.expr) -> bool:

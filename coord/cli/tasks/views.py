@@ -9,6 +9,7 @@ from typing import Any
 
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.client import Blocker, ConcurrencyStrategy, Relatives
+from coord.client.diagnosis.releases import is_pinned
 from coord.client.journal_types import LOCK_SIGNAL
 from coord.client.tasks.awaited import wait_text
 from coord.client.tasks.parked import reason_text
@@ -110,7 +111,7 @@ def _waits_text(task: Task, locks: Iterable[str]) -> str:
 
 def _advice(task: Task) -> str:
     if task.return_cause in OF_REPLAY:
-        return remedy_for(task.task_id, task.return_cause)
+        return remedy_for(task.task_id, task.return_cause, is_pinned=is_pinned(task))
     is_stopped = task.parked or task.state is TaskState.DEAD
     explain = cited("coord task explain", task.task_id)
     return f"{explain} shows how to recover it" if is_stopped else ""

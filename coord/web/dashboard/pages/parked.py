@@ -7,6 +7,8 @@ from contextlib import aclosing
 from typing import Final
 
 from coord.client import Task, TaskFilter
+from coord.client.diagnosis.latest import check_latest, may_take_fix, move_parked
+from coord.client.diagnosis.releases import is_pinned
 from coord.client.tasks.paid_steps import find_paid_steps, paid_text, paid_total
 from coord.client.tasks.parked import (
     alike,
@@ -21,6 +23,7 @@ from coord.client.tasks.parked import (
 )
 from coord.common.causes import NOT_CAUSED_BY_CODE
 from coord.web.dashboard import formats
+from coord.web.dashboard.reading import optional
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
 
@@ -28,6 +31,7 @@ section = Section()
 
 LISTED: Final = 100
 REVIEWED: Final = 1_000
+_TASK_ID: Final = re.compile(r"t[0-9]{1,20}")
 _REVIEWED_TASK: Final = re.compile(r"(t[0-9]{1,20}):([0-9]{1,9})")
 
 
@@ -35,7 +39,22 @@ _REVIEWED_TASK: Final = re.compile(r"(t[0-9]{1,20}):([0-9]{1,9})")
 async def parked(visit: Visit) -> dict[str, object]:
     tasks = await _find(visit, LISTED + 1)
     rows = [(one, blocked_by(one), reason_text(one), is_resolvable(one)) for one in tasks]
-    return {"rows": rows[:LISTED], "more": len(rows) > LISTED, "where": _filter(visit)}
+    return {
+        "rows": rows[:LISTED],
+        "more": len(rows) > LISTED,
+        "where": _filter(visit),
+        "movable": [one.task_id for one in tasks[:LISTED] if may_take_fix(one)],
+    }
+
+
+@section.action("parked/latest")
+async def retry_latest(visit: Visit) -> str:
+    task_ids = [*dict.fromkeys(_TASK_ID.findall(visit.text("listed")))]
+    if not 0 < len(task_ids) <= LISTED:
+        raise BadInput("List the parked tasks first.")
+    moves = await check_latest(visit.client, None, task_ids)
+    moved = await move_parked(visit.client, task_ids)
+    return f"Moved {moved:,} of {formats.counted(len(task_ids), 'task')}. {moves}".rstrip()
 
 
 @section.page("resolve", title="Resolve", nav="runs", refresh_ms=0)
@@ -46,6 +65,7 @@ async def review(visit: Visit) -> dict[str, object]:
         task_ids = [one.task_id for one in await _find(visit, REVIEWED + 1, resolvable=True)]
     changes, excluded = await for_each(task_ids[:REVIEWED], visit.client.tasks.preview_resolve)
     groups, paid = alike(changes), await find_paid_steps(visit.client, changes)
+    first = changes and await optional(visit.client.tasks.get(changes[0].task_id, omit_large=True))
     return {
         "groups": [
             (group, consequences(group[0], rerun=False), consequences(group[0], rerun=True))
@@ -58,7 +78,8 @@ async def review(visit: Visit) -> dict[str, object]:
             for how in ("keep", "rerun")
             if any(can_help(one, rerun=how == "rerun", is_named=not changes[1:]) for one in changes)
         ],
-        "rollback_helps": all(one.cause not in NOT_CAUSED_BY_CODE for one in changes),
+        "rollback_helps": not (first and is_pinned(first))
+        and all(one.cause not in NOT_CAUSED_BY_CODE for one in changes),
         "amount": formats.counted(len(changes), "task"),
         "reviewed": " ".join(f"{one.task_id}:{one.note}" for one in changes),
         "excluded": [str(error) for error in excluded.values()],

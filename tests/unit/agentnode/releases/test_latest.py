@@ -163,6 +163,22 @@ async def test_a_node_resumes_its_workflow_on_the_fix(site, name, pins):
     assert await run.result() == ["bad", "good", "good"] + ["good"] * (name == "outer")
 
 
+@pytest.mark.parametrize("kind", ["order", "parent"])
+async def test_a_plain_retry_after_a_deploy_prints_the_command_for_the_fix(site, kind):
+    await site.deploy(shop("bad"))
+    task = await site.start(kind, max_attempts=1)
+    bulk_retry = f"coord task bulk retry --all --type {kind} --yes"
+    for command in f"coord task retry {task}", bulk_retry:
+        assert "old code" not in await site.run(command)
+    await site.deploy(shop("good"))
+    assert "old code again. To give them" in await site.run(bulk_retry)
+    said = await site.run(f"coord task retry {task}")
+    assert "runs its old code" in said
+    assert await site.outcome(task) == "DEAD"
+    await site.run(said.split("`")[1])
+    assert (await site.outcome(task))[:2] == ["bad", "good"]
+
+
 async def test_a_called_child_that_still_runs_moves_only_once_it_has_failed(site):
     task = await failed(site, "both")
     await site.run(f"coord task retry {task} --latest")
@@ -307,6 +323,30 @@ async def test_a_bulk_retry_moves_only_what_matches(site, monkeypatch):
     assert (done["changed"], done["skipped"]) == (5, 0)
     assert [await site.outcome(one) for one in tasks] == [["bad", "good", "good"]] * 5
     assert await standing(site, other) == ("DEAD", old)
+
+
+async def test_a_bulk_retry_moves_parked_runs(site):
+    await site.deploy(shop("bad"))
+    *tasks, dead = [await site.start("order", max_attempts=1) for _ in range(3)]
+    parent = await site.start("parent")
+    await site.deploy(shop("bad again", quote="estimate"))
+    for one in *tasks, parent:
+        await site.run(f"coord task retry {one} --latest")
+    await site.deploy(shop("good"))
+    command = "coord task bulk retry --all --yes"
+    assert "only with --latest" in await site.run(f"{command} --state parked", fails=True)
+    command += " --latest"
+    assert "1 task to retry" in await site.run(f"{command} --state dead --dry-run")
+    assert "0 tasks to retry" in await site.run(f"{command} --error absent")
+    said = await site.run(f"{command} --dry-run")
+    assert "4 tasks to retry" in said
+    assert "includes 3 parked tasks" in said
+    assert "the replay differs" in await site.outcome(tasks[0])
+
+    assert "3 tasks retried" in await site.run(f"{command} --state parked --error DIFFERS")
+    assert [await site.outcome(one) for one in tasks] == [["bad", "good"]] * 2
+    assert await site.outcome(parent) == ["bad", "good", "bad again"]  # only its child was parked
+    assert await site.outcome(dead) == "DEAD"
 
 
 @pytest.mark.parametrize(
