@@ -296,7 +296,9 @@ def run(
     config = _config(
         queues or ",".join(registry.queues), process, restart_stuck_after, stop_timeout_ms
     )
-    release = _release(registry, config, module, pin_releases, dry_run) if has_release else None
+    release = None
+    if has_release:
+        release = _release(registry, config, process, module, pin_releases, dry_run)
     runner = IsolatingRunner(registry, module, folder, kill_after_ms=config.cancel_grace_ms)
     _serve(
         RegistryRunner(registry) if debug else runner, config, process, debug=debug, release=release
@@ -304,14 +306,19 @@ def run(
 
 
 def _release(
-    registry: Registry, config: WorkerConfig, module: str, pins: bool, dry_run: bool
+    registry: Registry,
+    config: WorkerConfig,
+    process: Process,
+    module: str,
+    pins: bool,
+    dry_run: bool,
 ) -> OwnRelease:
     try:
         release = own_release(registry, config.queues, module, pins=pins)
         if dry_run:
             show(release.listing())
             raise typer.Exit(0)
-        return release.with_keys()
+        return release.with_keys(endpoints_of(process.endpoints), process.origin)
     except LoadError as error:
         stop(EXIT_USAGE, str(error))
 

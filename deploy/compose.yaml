@@ -56,8 +56,8 @@ x-admin: &admin
     <<: *direct
     COORD_CREDENTIALS: /etc/coord/cluster/admin.credentials
 
-# Copies the volume `config` to each node's own volume, without the CA key, credentials and other
-# nodes' files. It first renews the certificates if they are half a year old.
+# Copies the volume `config` to each node's own volume, without the CA key, the release key,
+# credentials and other nodes' files. It first renews the certificates if they are half a year old.
 x-distribute: &distribute |
   cd /etc/coord
   distribute() {
@@ -66,7 +66,7 @@ x-distribute: &distribute |
     fi
     for volume in /mnt/n1-config /mnt/n2-config /mnt/n3-config; do
       node=$${volume##*/}
-      find . \( -name authority -o -name ca.key -o -name '*credentials' \
+      find . \( -name authority -o -name ca.key -o -name release.key -o -name '*credentials' \
         -o -type d -name 'n[0-9]*' ! -name "$${node%-config}" \) -prune -o -type f -print |
       while read -r file; do
         cmp -s "$$file" "$$volume/$$file" && continue
@@ -92,7 +92,7 @@ x-distributor: &distributor
     - n3-config:/mnt/n3-config
 
 services:
-  # Creates certificates and configuration files on the first start, and changes nothing later.
+  # Creates certificates, keys and configuration files if they are missing, and changes nothing else.
   init:
     <<: *container
     build: {context: .., dockerfile: deploy/Containerfile}
@@ -139,7 +139,7 @@ services:
     ports: ["127.0.0.1:7402:7400", "127.0.0.1:7602:7600"]
     volumes: ["n3:/var/lib/coord", "n3-config:/etc/coord:ro", "backups:/var/backups/coord"]
 
-  # Gives the worker its own user and token, unless it has working ones.
+  # Gives the worker the release key, and its own user and token unless it has working ones.
   worker-credentials:
     <<: *admin
     depends_on:
@@ -150,6 +150,8 @@ services:
       - sh
       - -ec
       - |
+        cmp -s /etc/coord/cluster/release.key /etc/coord-worker/release.key ||
+          install -m 600 /etc/coord/cluster/release.key /etc/coord-worker/release.key
         file=/etc/coord-worker/credentials
         coord whoami --credentials $$file && exit
         coord user get worker || coord user create worker --role worker --role submitter
@@ -165,14 +167,14 @@ services:
     depends_on:
       worker-credentials: {condition: service_completed_successfully}
     working_dir: /app
-    # WORKER_OPTIONS adds options, such as --pin-releases.
+    # WORKER_OPTIONS adds options, such as --processes 2.
     command: >-
       agentnode run ${AGENT_MODULE:-tasks.py} --slots ${WORKER_SLOTS:-8}
       --metrics-listen 0.0.0.0:7800 ${WORKER_OPTIONS:-}
     environment:
       <<: *direct
       COORD_CREDENTIALS: /etc/coord-worker/credentials
-    # Optional: your handlers' API keys, and COORD_RELEASE_KEY for --pin-releases.
+    # Optional: your handlers' API keys.
     env_file:
       - {path: worker.env, required: false}
     # Workspaces are in /tmp. Docker's tmpfs would keep them in memory, and forbid running programs.

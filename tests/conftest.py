@@ -20,6 +20,7 @@ from tests.compat.in_flight_names import name_stored_data
 pytest.register_assert_rewrite("tests.support")  # asserts there say what they compared, too
 for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE", "COORD_DIR"):
     os.environ.pop(variable, None)  # of whoever runs the tests
+os.environ.pop("COORD_RELEASE_KEY", None)
 # Every node and worker would read the metadata of all installed packages, in search of plugins.
 os.environ["PYDANTIC_DISABLE_PLUGINS"] = "__all__"
 gc.set_threshold(20_000)  # the default of 700 costs the suite several percent of its time
@@ -62,7 +63,9 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 
 
 @pytest.fixture(scope="session", autouse=True)
-def session_options(pytestconfig: pytest.Config) -> Iterator[None]:
+def session_options(
+    pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[None]:
     """One fixture for all of them, because pytest looks up each autouse fixture for every test."""
     from tests.support.references import hold_by_reference  # once their asserts are registered
     from tests.support.stalls import stalled
@@ -71,6 +74,8 @@ def session_options(pytestconfig: pytest.Config) -> Iterator[None]:
     # seeds, or no test would notice that replicas or replays depend on that order.
     if not os.environ.get("TEST_MUTANT"):
         os.environ.pop("PYTHONHASHSEED", None)
+    # Workers keep a release key there.
+    os.environ["XDG_CONFIG_HOME"] = str(tmp_path_factory.mktemp("config"))
     stall_ms = pytestconfig.getoption("--stall-ms")
     min_bytes = pytestconfig.getoption("--reference-bytes")
     with (

@@ -47,8 +47,12 @@ def release_keys() -> list[str]:
     """Return the keys that sign releases, and take them out of the environment."""
     if RELEASE_KEY_VARIABLE in os.environ:
         _taken[RELEASE_KEY_VARIABLE] = os.environ.pop(RELEASE_KEY_VARIABLE)
-    keys = map(str.strip, _taken.get(RELEASE_KEY_VARIABLE, "").split(","))
-    return [one for one in keys if one.lstrip("\ufeff")]
+    return keys_in(_taken.get(RELEASE_KEY_VARIABLE, ""))
+
+
+def keys_in(text: str) -> list[str]:
+    """Return the release keys in a list that is separated by commas."""
+    return [one for one in map(str.strip, text.split(",")) if one.lstrip("\ufeff")]
 
 
 def save_environment() -> None:

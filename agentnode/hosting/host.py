@@ -117,7 +117,7 @@ class Host:
             from agentnode.releases.own import own_release
 
             read = partial(own_release, registry, config.queues, pins=releases == "pin")
-            release = (await asyncio.to_thread(read)).with_keys()
+            release = await asyncio.to_thread(read)
         import_worker = partial(import_module, "agentnode.hosting.worker")
         async with chosen_cluster(connected, import_worker) as cluster:
             # Imported late, so that the embedded node starts in the meantime.
@@ -132,6 +132,8 @@ class Host:
                 )
 
             endpoints, origin = cluster.target
+            if release is not None:
+                release = await asyncio.to_thread(release.with_keys, endpoints, origin)
             names = Names(registry)
             with serving(cluster.target):
                 async with Client(

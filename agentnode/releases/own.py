@@ -10,7 +10,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from agentnode.base.identity import release_keys
 from agentnode.base.logs import get_logger
 from agentnode.config import WorkerConfig
 from agentnode.errors import LoadError
@@ -23,13 +22,15 @@ from agentnode.releases.archive import (
     pack,
     python_version,
 )
+from agentnode.releases.keys import find_keys
 from agentnode.releases.source import Source, entry_of, importable_name
 from agentnode.replay.journal.project_paths import ProjectPaths
 from agentnode.runners.in_process import RegistryRunner
 from coord.client.deployment_types import PINS_LABEL, RELEASE_LABEL
 from coord.client.files.errors import FilesError
 from coord.common.escapes import escape_line
-from coord.security.credentials import RELEASE_KEY_VARIABLE
+from coord.security.credentials import RELEASE_KEY_VARIABLE, Origin
+from coord.security.release_key import RELEASE_KEY_FILE
 
 if TYPE_CHECKING:
     from agentnode.releases.project import Project
@@ -56,12 +57,13 @@ class OwnRelease:
         names = [RELEASE_LABEL, PINS_LABEL] if manifest.is_pinned else [RELEASE_LABEL]
         return replace(config, labels={**config.labels, **dict.fromkeys(names, manifest.name)})
 
-    def with_keys(self) -> OwnRelease:
-        """Add the keys from the environment. Raises LoadError if there are none."""
-        if not (keys := release_keys()):
+    def with_keys(self, endpoints: Sequence[str], origin: Origin) -> OwnRelease:
+        """Add the keys for this cluster. Raises LoadError if there are none."""
+        if not (keys := find_keys(endpoints, origin, create=True)):
             raise LoadError(
-                f"keeping releases needs a secret in {RELEASE_KEY_VARIABLE}. Create one with"
-                " `openssl rand -hex 32`, and give it to all workers of this application"
+                "pinning runs to their code needs a secret that all workers of this application"
+                f" share. Set {RELEASE_KEY_VARIABLE} to the content of the file {RELEASE_KEY_FILE}"
+                " from `coord init`, or to one output of `openssl rand -hex 32`"
             )
         if len(keys[0]) < _MIN_KEY_CHARS:
             get_logger("agentnode.releases").warning(

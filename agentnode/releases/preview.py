@@ -9,10 +9,10 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from agentnode.base.identity import release_keys
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
 from agentnode.releases.archive import Archive, Manifest, UnusableError, pack, unverified, verified
+from agentnode.releases.keys import find_keys
 from agentnode.releases.own import own_release
 from agentnode.releases.source import Source
 from agentnode.releases.store import download
@@ -58,7 +58,7 @@ class Fallbacks:
                 for one in await self._client.deployments.releases()
             ):
                 return Fallback("an operator has retired it")
-            stored, keys = await download(self._client, release), release_keys()
+            stored, keys = await download(self._client, release), self._keys()
             archive = verified(stored, release, keys) if keys else unverified(stored, release)
             manifest = archive.manifest
             if manifest.is_pinned:
@@ -68,6 +68,11 @@ class Fallbacks:
         if manifest.digest == self._own_digest(tuple(manifest.modules)):
             return Fallback("it has the same source, so a setting may have changed")
         return self._compare(archive, is_verified=bool(keys))
+
+    def _keys(self) -> list[str]:
+        with suppress(LoadError):
+            return find_keys(self._client.endpoints, self._client._discovery.access.origin)
+        return []
 
     def _compare(self, archive: Archive, *, is_verified: bool) -> Fallback:
         """Compare a release with the local source and libraries."""

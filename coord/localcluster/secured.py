@@ -37,6 +37,7 @@ class SecuredCluster:
                 nodes = tuple(_plan_of(node) for node in cluster.nodes)
                 create(self._folder, ClusterPlan(cluster.cluster_id, nodes), bootstrap=False)
                 return
+            files.add_release_key()
             known = {node.node_id for node in files.plan.nodes}
             for node in cluster.nodes:
                 if node.node_id not in known:

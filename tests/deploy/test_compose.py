@@ -70,7 +70,9 @@ def test_a_node_gets_only_its_own_files_and_renewed_certificates(tmp_path: Path)
     run("init")
     assert (tmp_path / "n1/data/BOOTSTRAP").exists()
     shutil.rmtree(tmp_path / "n1")
+    key = (tmp_path / "config/cluster/release.key").read_bytes()
     run("init")
+    assert (tmp_path / "config/cluster/release.key").read_bytes() == key
     assert not list(tmp_path.rglob("BOOTSTRAP")), "a lost volume got the permission again"
     (tmp_path / "config/backup.key").write_text("added by the operator")
     run("node-files")
@@ -129,8 +131,8 @@ def test_logs_are_bounded_and_clients_bypass_the_proxy_of_docker(tmp_path: Path)
 
 
 def test_each_worker_has_its_own_disk_for_workspaces_and_caches(tmp_path: Path) -> None:
-    worker = rendered(tmp_path, WORKER_OPTIONS="--pin-releases")["worker"]
+    worker = rendered(tmp_path, WORKER_OPTIONS="--no-pin-releases")["worker"]
     home = (DEPLOY / "Containerfile").read_text().partition("--home-dir")[2].split()[0]
     assert {one["target"] for one in worker["volumes"] if "source" not in one} == {"/tmp", home}
     assert not worker.get("tmpfs"), "Docker mounts it with noexec"
-    assert worker["command"][-1] == "--pin-releases"
+    assert worker["command"][-1] == "--no-pin-releases"

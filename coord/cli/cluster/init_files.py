@@ -43,8 +43,8 @@ class Setup:
         offline_authority: bool,
         extra_hosts: str = "",
     ) -> None:
-        """Make the files. If the same cluster is set up there already, only say again how it is
-        started."""
+        """Make the files. If the same cluster is set up there already, only add a missing release
+        key, and say again how it is started."""
         with _explained():
             plan = ClusterPlan(
                 cluster_id or "coord",
@@ -70,7 +70,9 @@ class Setup:
                 f"{self._directory} already contains cluster {there.plan.cluster_id} with nodes "
                 f"{names}, and was not overwritten; choose another --dir, or add a node with --add"
             )
-        self._show(there, _how_to_begin(there, "is unchanged: it is already set up in"))
+        with _explained():
+            change = "has a new release key" if there.add_release_key() else "is unchanged"
+        self._show(there, _how_to_begin(there, f"{change}: it is already set up in"))
 
     def add(self, text: str) -> None:
         """Make the files of one more node."""
@@ -109,6 +111,7 @@ class Setup:
                     "cluster_id": files.plan.cluster_id,
                     "directory": str(files.directory),
                     "credentials": str(files.credentials),
+                    "release_key": str(files.release_key),
                     "nodes": [
                         {
                             "id": node.node_id,
@@ -199,6 +202,8 @@ def _how_to_begin(files: ClusterFiles, state: str) -> Iterator[str]:
     yield f"  {_export(files.credentials)}"
     yield "  coord status"
     yield ""
+    yield f"Workers need {files.release_key}, and nodes must not get it."
+    yield "Copy it next to each worker's credentials file, or set COORD_RELEASE_KEY to its content."
     authority = files.directory / "authority"
     yield f"Keep {authority} safe: anyone with the CA's key can impersonate any node or user."
     if not plan.offline_authority:

@@ -5,6 +5,7 @@ NODE/coord.toml     the configuration of a node
 NODE/tls/           its certificates
 NODE/data/          only for the first node: its permission to found the cluster
 admin.credentials   what the administrator shows to the cluster
+release.key         the secret with which workers sign and encrypt their releases
 users/              further certificates of people and programs
 cluster.json        the nodes and their addresses
 """
@@ -38,6 +39,7 @@ from coord.security.credentials import (
 )
 from coord.security.identity import Holder, Identity
 from coord.security.private_files import PUBLIC, replace_file
+from coord.security.release_key import RELEASE_KEY_FILE, ensure_release_key, new_release_key
 from coord.security.tokens import TokenKind, fingerprint_of, new_token, token_in
 from coord.storage.wal.bootstrap import BOOTSTRAP_NAME, BOOTSTRAP_TEXT
 
@@ -49,7 +51,7 @@ _AUTHORITY, _USERS, _RECORD = "authority", "users", "cluster.json"
 _STANDARD: Final = "standard-certificates"
 _STANDARD_NOTE: Final = b"Node certificates of this cluster do not need the legacy key usage.\n"
 _SUFFIX: Final = ".credentials"
-_TAKEN: Final = frozenset({_AUTHORITY, _USERS, _RECORD, CREDENTIALS})
+_TAKEN: Final = frozenset({_AUTHORITY, _USERS, _RECORD, CREDENTIALS, RELEASE_KEY_FILE})
 USER_RULE: Final = (
     "1 to 64 letters, digits, '.', '_', '@' or '-', beginning with a letter or a digit"
 )
@@ -68,6 +70,21 @@ class ClusterFiles:
     def credentials(self) -> Path:
         """The file that makes its reader the administrator."""
         return self.directory / CREDENTIALS
+
+    @property
+    def release_key(self) -> Path:
+        """The file with the workers' secret, which no node gets."""
+        return self.directory / RELEASE_KEY_FILE
+
+    def add_release_key(self) -> bool:
+        """Create the workers' secret if it is missing. Return whether it was."""
+        if self.release_key.exists():
+            return False
+        try:
+            ensure_release_key(self.release_key)
+        except OSError as error:
+            raise ProvisionError(f"cannot create {self.release_key}: {error.strerror}") from None
+        return True
 
     def configuration_of(self, node_id: str) -> Path:
         """Return the configuration of a node."""
@@ -172,6 +189,7 @@ class ClusterFiles:
             self._write_node(node, trust, token.secret_hash.hex())
         self._write_marker()
         self._write_admin(trust, token.text)
+        replace_file(self.release_key, new_release_key())
         self._write_record()
 
     def _write_node(self, node: NodePlan, trust: Trust, admin_token_hash: str) -> None:

@@ -119,9 +119,12 @@ worker:
   probes: true
   # Required with TLS: a Secret whose entry `credentials` is from `coord token create --out`.
   credentialsSecret: ""
+  # A Secret whose entry `release.key` is the file from `coord init`. Without it, workers need
+  # COORD_RELEASE_KEY in `env` or `envFrom`, or --no-pin-releases in `args`.
+  releaseKeySecret: ""
   # Replaces HOME with a writable copy, which npm and uv need for their caches.
   writableHome: true
-  # Further options of `agentnode run`, such as --pin-releases.
+  # Further options of `agentnode run`, such as --log-level=debug.
   args: []
   env: []
   envFrom: []

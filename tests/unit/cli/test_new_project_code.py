@@ -90,9 +90,9 @@ def test_the_generated_tests_notice_a_child_that_nothing_awaits(project, load, b
 def test_an_interrupted_run_finishes_on_its_own_code(project, stop, last_words):
     script = project / "agent.py"
     hang = "sleep(600 if 'causes' in prompt and 'HANG' in os.environ else 0)"
-    script.write_text(script.read_text().replace("sleep(1)", hang))
+    source = script.read_text().replace("import sys", "import os\nimport sys")
+    script.write_text(source.replace("sleep(1)", hang))
     env = {name: value for name, value in os.environ.items() if not name.startswith("COORD_")}
-    env["COORD_RELEASE_KEY"] = os.urandom(32).hex()
     command, options = [sys.executable, "agent.py"], {"cwd": project, "text": True}
     with subprocess.Popen(
         command, env=env | {"HANG": ""}, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **options

@@ -57,6 +57,12 @@ spec:
             {{- if $tls }}
             - {name: COORD_CREDENTIALS, value: /etc/coord-worker/credentials}
             {{- end }}
+            {{- /* Never generated, because `helm template` would change it at every deploy. */}}
+            {{- with $worker.releaseKeySecret }}
+            - name: COORD_RELEASE_KEY
+              valueFrom:
+                secretKeyRef: {name: {{ . | quote }}, key: release.key}
+            {{- end }}
             {{- with $worker.env }}{{ toYaml . | nindent 12 }}{{ end }}
           envFrom: {{- toYaml $worker.envFrom | nindent 12 }}
           ports:
