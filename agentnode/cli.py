@@ -16,7 +16,7 @@ import shutil
 import socket
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, NoReturn
@@ -160,11 +160,12 @@ Reload = Annotated[
     bool, typer.Option("--reload", help="Restart when a Python file changes (for development)")
 ]
 PinReleases = Annotated[
-    bool,
+    bool | None,
     typer.Option(
-        "--pin-releases",
-        help="Store the project, encrypted with COORD_RELEASE_KEY, and finish each run on the code"
-        " that it began with",
+        "--pin-releases/--no-pin-releases",
+        help="Store an encrypted copy of the project, and finish each run on the code that it began"
+        " with (default: on, except with --reload or for an agent with a version)",
+        show_default=False,
     ),
 ]
 KeepReleases = Annotated[
@@ -263,14 +264,13 @@ def run(
     keep_releases: KeepReleases = False,
     dry_run: DryRun = False,
     stop_timeout_ms: StopTimeout = DEFAULT_STOP_TIMEOUT_MS,
-    pin_releases: PinReleases = False,
+    pin_releases: PinReleases = None,
 ) -> None:
     """Serve the handlers of a Python module."""
     if pin_releases and keep_releases:
         stop(EXIT_USAGE, "--pin-releases replaces --keep-releases: remove one of them")
-    has_release = pin_releases or keep_releases
-    if dry_run and not has_release:
-        stop(EXIT_USAGE, "--dry-run requires --keep-releases or --pin-releases")
+    if dry_run and pin_releases is False:
+        stop(EXIT_USAGE, "--dry-run lists a release, and --no-pin-releases has none: remove one")
     if debug and (reload or process.processes > 1):
         stop(
             EXIT_USAGE,
@@ -286,7 +286,7 @@ def run(
         os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
         raise typer.Exit(asyncio.run(_supervise(process.name or _default_name(), process, folders)))
     folder = os.getcwd()  # the module may change the directory when it is loaded
-    if has_release:
+    if pin_releases is not False:
         identity.save_environment()
     try:
         registry = load_registry(module)
@@ -297,8 +297,10 @@ def run(
         queues or ",".join(registry.queues), process, restart_stuck_after, stop_timeout_ms
     )
     release = None
-    if has_release:
-        release = _release(registry, config, process, module, pin_releases, dry_run)
+    is_default = pin_releases is None and not (keep_releases or reload or registry.version)
+    if is_default or pin_releases or keep_releases or dry_run:
+        release = _release(registry, config, process, module, not keep_releases, dry_run)
+        release = replace(release, is_default=is_default)
     runner = IsolatingRunner(registry, module, folder, kill_after_ms=config.cancel_grace_ms)
     _serve(
         RegistryRunner(registry) if debug else runner, config, process, debug=debug, release=release
@@ -320,7 +322,8 @@ def _release(
             raise typer.Exit(0)
         return release.with_keys(endpoints_of(process.endpoints), process.origin)
     except LoadError as error:
-        stop(EXIT_USAGE, str(error))
+        unpinned = "" if dry_run else ". To work without pinning, pass --no-pin-releases"
+        stop(EXIT_USAGE, f"{error}{unpinned}")
 
 
 @app.command("exec", cls=WordsCommand)

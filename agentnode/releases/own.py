@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from agentnode.base.logs import get_logger
+from agentnode.base.ports import ClaimedTask
 from agentnode.config import WorkerConfig
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
@@ -26,9 +27,10 @@ from agentnode.releases.keys import find_keys
 from agentnode.releases.source import Source, entry_of, importable_name
 from agentnode.replay.journal.project_paths import ProjectPaths
 from agentnode.runners.in_process import RegistryRunner
-from coord.client.deployment_types import PINS_LABEL, RELEASE_LABEL
+from coord.client.deployment_types import DEFAULT_PINS_LABEL, PINS_LABEL, RELEASE_LABEL
 from coord.client.files.errors import FilesError
 from coord.common.escapes import escape_line
+from coord.core.base.levels import DEFAULT_PINS_LEVEL
 from coord.security.credentials import RELEASE_KEY_VARIABLE, Origin
 from coord.security.release_key import RELEASE_KEY_FILE
 
@@ -50,12 +52,20 @@ class OwnRelease:
     paths: Collection[Path] = ()
     project: Project | None = None
     commit: str = ""  # of git; not part of the release
+    is_default: bool = False  # the user has not asked for it, so the cluster's level decides
 
     def named_in(self, config: WorkerConfig) -> WorkerConfig:
         """Return the settings of a worker that tells the cluster its release."""
         manifest = self.archive.manifest
         names = [RELEASE_LABEL, PINS_LABEL] if manifest.is_pinned else [RELEASE_LABEL]
+        if self.is_default:
+            names = [DEFAULT_PINS_LABEL]
         return replace(config, labels={**config.labels, **dict.fromkeys(names, manifest.name)})
+
+    def has_pinned(self, claim: ClaimedTask) -> bool:
+        """Return whether a claim that names no other release is pinned to this one."""
+        is_too_early = self.is_default and claim.feature_level < DEFAULT_PINS_LEVEL
+        return not (is_too_early or claim.release_problem)
 
     def with_keys(self, endpoints: Sequence[str], origin: Origin) -> OwnRelease:
         """Add the keys for this cluster. Raises LoadError if there are none."""

@@ -99,7 +99,10 @@ class ReleaseRunner:
         except CoordError as error:
             if is_worth_repeating(error):
                 raise
-            raise WorkerRefusedError(f"the worker could not store its release: {error}") from error
+            raise WorkerRefusedError(
+                f"the worker could not store its release: {error}. Give it the `worker` role, or"
+                " turn pinning off with --no-pin-releases"
+            ) from error
         self._log.info("release stored", release=self._own.archive.manifest.name)
         self._store.offer = worker._offer.add_types
         maintaining = asyncio.create_task(self._store.maintain())
@@ -128,7 +131,8 @@ class ReleaseRunner:
             outcome: Outcome = Unhandled(f"no handler has the name or alias {claim.type!r}", "-")
         else:
             if self._pins and claim.handover is not None and not claim.release:
-                held.claim = claim._replace(is_bound=True)  # a reason for parking says so
+                # A reason for parking says so.
+                held.claim = claim._replace(is_bound=self._own.has_pinned(claim))
             outcome = await self._current.run(held, services)
         if not (isinstance(outcome, Unhandled) and outcome.rejected_by):
             return outcome

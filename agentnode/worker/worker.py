@@ -306,7 +306,7 @@ class Worker:
             queues, slots = list(self._config.queues), self._config.slots
             self._log.info("worker started", queues=queues, slots=slots)
             if PINS_LABEL not in self._config.labels and hasattr(self._client, "deployments"):
-                warning = warn_of_unserved_runs(cast(Client, self._client), queues)
+                warning = warn_of_unserved_runs(cast(Client, self._client), self._config)
                 self._jobs = *self._jobs, asyncio.create_task(warning)
             try:
                 await asyncio.wait(

@@ -10,6 +10,7 @@ from coord.common.records import dataclass
 # For the SDK: see `coord.core.tasks.releases`.
 RELEASE_LABEL: Final = "coord/release"
 PINS_LABEL: Final = "coord/pins-releases"
+DEFAULT_PINS_LABEL: Final = "coord/pins-by-default"
 
 
 @dataclass(frozen=True, slots=True)

@@ -256,7 +256,7 @@ def _show(
             cli.out.table(
                 _COLUMNS,
                 rows,
-                "no versions or releases; workers need Agent(version=...) or --pin-releases",
+                "no versions or releases; no worker has Agent(version=...) or pins releases",
             )
         if releases:
             rows = [(one.name, _release_state(one), one.workers, one.runs) for one in releases]

@@ -1,4 +1,4 @@
-"""The search for pinned runs that wait because no worker of their queue has `--pin-releases`."""
+"""The search for pinned runs that wait because no worker of their queue pins releases."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ class Unserved(NamedTuple):
     def message(self) -> str:
         return (
             f"runs that are pinned to release {self.release}, such as {self.task_id}, cannot"
-            f" continue, because no worker with --pin-releases serves them in queue {self.queue!a}"
+            f" continue, because no worker in queue {self.queue!a} pins releases"
         )
 
     @property
     def advice(self) -> str:
         return (
-            "Start a worker with --pin-releases, or let any worker try them with"
-            f" {cited('coord deployment move', self.release, ('--unpin', True))}."
+            "Start a worker with --pin-releases (the default of agentnode run), or let any worker"
+            f" try them with {cited('coord deployment move', self.release, ('--unpin', True))}."
         )
 
 

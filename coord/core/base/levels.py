@@ -346,3 +346,5 @@ DRAWN_ID_LEVEL: Final = 15
 """A cluster whose nodes have no record of its founders draws a history ID."""
 SPARING_LEVEL: Final = 15
 """New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""
+DEFAULT_PINS_LEVEL: Final = 15
+"""Workers pin releases by default, and a run that began unpinned stays unpinned."""

@@ -52,7 +52,7 @@ from coord.core.tasks.queues.ranks import rank_of
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import blocks_key, is_ordered
 from coord.core.tasks.records import GivenBack, Task, serial_of, task_id_of
-from coord.core.tasks.releases import PINS_LABEL
+from coord.core.scheduling.default_pins import PINS_LABEL
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.tables import TaskTables
 
@@ -261,7 +261,8 @@ def _release(state: State, task: Task, workers: list[int]) -> tuple[list[tuple[s
     is_unserved = workers and not any(releases.of_session(one, PINS_LABEL) for one in workers)
     needs, lead = "", NO_LEAD
     if is_unserved and not task.finished:
-        needs, lead = ", so it needs a worker with --pin-releases", Lead(remedy="PIN_RELEASES")
+        needs = ", so it needs a worker with --pin-releases (the default of agentnode run)"
+        lead = Lead(remedy="PIN_RELEASES")
     if task.pin.target:
         return [
             ("RELEASE", f"{said}, and moves to {task.pin.target} if it fits there{needs}")

@@ -9,7 +9,7 @@ from coord.core.base.levels import MAILBOX_RECOVERY_LEVEL
 from coord.core.base.refusal import Reason, Rejected, denied, refuse
 from coord.core.base.sentences import Values
 from coord.core.mailboxes import instances, pausing, succession
-from coord.core.mailboxes.restart import restart_task
+from coord.core.mailboxes.restart import has_calls, restart_task
 from coord.core.mailboxes.state import MailboxTables
 from coord.core.mailboxes.storing import check_messages, store_messages
 from coord.core.mailboxes.turns import count_scan
@@ -82,6 +82,9 @@ class Hooks:
 
     def store_receipt(self, ctx: Context, receipt: Receipt) -> None:
         publish(ctx, self._tables.topics, [NewMessage(receipt.topic, b"", "", receipt.message_id)])
+
+    def has_calls(self, task: Task) -> bool:
+        return has_calls(self._tables.journals, task)
 
     def restart(self, ctx: Context, task: Task, lease: Lease, restart: Restart) -> Rejected | None:
         refused = restart_task(ctx, self._tables.journals, task, lease, restart)

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from coord.common.causes import ReturnCause
-from coord.common.journal_keys import RESTART_KEY, UNOBSERVED_KEY
+from coord.common.journal_keys import HINT_MARK, RESTART_KEY, UNOBSERVED_KEY, is_about_call
 from coord.common.pointers import is_pointer
 from coord.common.released_messages import RESTARTED
 from coord.core.base.bounds import check_bytes, check_labels, check_range, validate_name
@@ -91,6 +91,14 @@ def restart_task(
     note_error(task, "")
     readmit(ctx, tasks, task, origin_of_restart(task, restart))
     return None
+
+
+def has_calls(tables: JournalTables, task: Task) -> bool:
+    """Return whether a task has recorded a call since it began or last restarted."""
+    if (journal := tables.journals.get(task.serial)) is None:
+        return False
+    calls = (HINT_MARK not in key or is_about_call(key) for key in journal.steps)
+    return bool(journal.effects or journal.waits) or any(calls)
 
 
 def _signals_after_restart(old: list[Entry], token: int) -> list[Entry]:

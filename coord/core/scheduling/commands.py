@@ -36,6 +36,7 @@ from coord.core.base.table import GivenRow
 from coord.core.domain import CommandSpec, Domain, Holding, Trim
 from coord.core.scheduling import legacy
 from coord.core.scheduling.declarations import Declaration, Declared, without_declarer
+from coord.core.scheduling.default_pins import level_raised, start_pinning
 from coord.core.scheduling.errors import SENTENCES, limit_has_no_keys, limit_not_found
 from coord.core.scheduling.invariants import check
 from coord.core.scheduling.limits import limits, rates
@@ -403,6 +404,7 @@ def _set_worker(ctx: Context, tables: SchedulingTables, command: SetWorker) -> R
             worker.free[name] = worker.free.get(name, 0) - amount
     worker.suits.clear()
     tables.workers_size += worker_size(worker)
+    start_pinning(ctx, tables, session_id)
     if command.slots is not None:
         tables.sessions.sessions.edit(session_id).slots = command.slots
     tables.sessions.workers_version += 1
@@ -506,4 +508,5 @@ SCHEDULING: Final = Domain(
     size=tables_size,
     due={KEY_TIMER: look},
     holdings={WORKER: Holding(_remove_worker, by_key=False)},
+    level_raised=level_raised,
 )

@@ -184,6 +184,10 @@ class Flows(Protocol):
         """Return the release that the task's workflow passes on."""
         ...
 
+    def first_tasks(self, task: Task) -> list[Task]:
+        """Return the first few tasks of each workflow around a task."""
+        ...
+
     def adopt_release(self, task: Task, lineage: Lineage | None) -> None:
         """Give the outermost workflow around a task a release, unless it has one."""
         ...

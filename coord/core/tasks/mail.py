@@ -74,6 +74,10 @@ class MailHooks(Protocol):
         """Empty the journal of a claimed task, and return the task to its queue."""
         ...
 
+    def has_calls(self, task: Task) -> bool:
+        """Return whether a task's journal has a call, which a restart would remove."""
+        ...
+
     def ended(self, ctx: Context, task: Task) -> None:
         """Settle the requests, messages and state of a task that is entering a final state."""
         ...

@@ -1,7 +1,8 @@
 """Runs that stay on one release (`coord.core.tasks.releases`).
 
 A worker with `PINS_LABEL` pins each task that it claims, and that task's workflow. A pinned task
-requires the label, so it reaches only workers that run it with the code of its release.
+requires the label, so it reaches only workers that run it with the code of its release. A run that
+began unpinned stays so until it restarts: its code is unknown, and a rollback must still reach it.
 
 A pin changes only at a claim, if it has a target: after an operator's move, after a restart, and
 while a run has only waited for its first message. The task then tries the target, and returns to
@@ -13,9 +14,12 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import DEFAULT_PINS_LEVEL
+from coord.core.scheduling.default_pins import PINS_LABEL
 from coord.core.scheduling.needs import Demands, Needs, Op, Term, with_demands
 from coord.core.tasks.records import Lease, ReleasePin, Task
-from coord.core.tasks.releases import ANY_RELEASE, PINS_LABEL, Lineage
+from coord.core.tasks.releases import ANY_RELEASE, Lineage
+from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.versioning import replace_needs
 
@@ -51,6 +55,10 @@ def pin_at_claim(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> 
         if pin is not None:
             set_pin(ctx, tables, task, task.release, None)
     elif pin is None:
+        if (task.journal_size or task.checkpoint or task.flow) and stays_unpinned(
+            ctx, tables, task, lease.session_id
+        ):
+            return
         # A run from `--keep-releases` may still take this worker's code if its own is unusable.
         former = "" if task.is_bound or task.release in ("", own) else own
         is_new = not task.release and task.flow is None
@@ -64,6 +72,30 @@ def pin_at_claim(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> 
         )
         pin = ReleasePin("", "" if former == target else former, pin.is_new)
         set_pin(ctx, tables, task, target, pin)
+
+
+def stays_unpinned(ctx: Context, tables: TaskTables, task: Task, session_id: int) -> bool:
+    """Return whether a task or its workflow has begun without a release. In a workflow, only tasks
+    of this worker's types count, because the others belong to another application."""
+    if ctx.level < DEFAULT_PINS_LEVEL or task.release:
+        return False
+    if _has_begun_unpinned(tables, task):
+        return True
+    if task.flow is None or tables.flows.lineage_of(task) is not None:
+        return False
+    types = tables.releases.types_of(session_id)
+    return any(
+        one.type in types and _has_begun_unpinned(tables, one)
+        for one in tables.flows.first_tasks(task)
+    )
+
+
+def _has_begun_unpinned(tables: TaskTables, task: Task) -> bool:
+    if task.release:
+        return False
+    if task.state is COMPLETED:
+        return bool(task.token)  # otherwise its result came from the cache
+    return bool(task.checkpoint or (task.journal_size and tables.mail.hooks.has_calls(task)))
 
 
 def loosen(ctx: Context, tables: TaskTables, task: Task) -> None:

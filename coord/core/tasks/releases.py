@@ -20,16 +20,15 @@ from coord.common.causes import ReturnCause
 from coord.common.journal_keys import is_about_call, is_open_wait
 from coord.common.records import NamedTuple
 from coord.core.base import legacy_messages
-from coord.core.base.levels import RELEASES_LEVEL
+from coord.core.base.levels import DEFAULT_PINS_LEVEL, RELEASES_LEVEL
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.scheduling.default_pins import PINS_LABEL, RELEASE_LABEL
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.tasks.causes import last_return_cause
 from coord.core.tasks.records import ReleasePin, Task
 from coord.core.tasks.states import COMPLETED
 
-RELEASE_LABEL: Final = "coord/release"
-PINS_LABEL: Final = "coord/pins-releases"
 ANY_RELEASE: Final = "*"  # as the target of a pin: that of the next worker
 PINNED: Final = ReleasePin()
 
@@ -157,11 +156,19 @@ class Releases:
         is_held = task.pin and task.lease and self.of_session(task.lease.session_id, PINS_LABEL)
         return task.pin if is_held else None
 
+    def is_left_unpinned(self, level: int, task: Task) -> bool:
+        """Return whether a worker that pins releases holds a task that began unpinned."""
+        if task.pin is not None or task.lease is None or level < DEFAULT_PINS_LEVEL:
+            return False
+        return bool(self.of_session(task.lease.session_id, PINS_LABEL))
+
     def running(self, level: int, task: Task) -> str:
         """Return the release with which a task's holder runs it."""
         if task.lease is None or level < RELEASES_LEVEL:
             return ""
         own = self.of_session(task.lease.session_id)
+        if own and task.pin is None and self.is_left_unpinned(level, task):
+            return ""
         return task.release if own and (task.is_behind or self.held_pin(task)) else own
 
     def note_progress(self, level: int, task: Task) -> None:

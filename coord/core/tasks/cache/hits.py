@@ -27,7 +27,7 @@ from coord.core.tasks.cache.state import (
 )
 from coord.core.tasks.labels import DUE_LABEL
 from coord.core.tasks.lifecycle.ending import enter_finished
-from coord.core.tasks.pinning import late_lineage
+from coord.core.tasks.pinning import late_lineage, stays_unpinned
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_ordered, join_line
 from coord.core.tasks.records import Lease, Task
@@ -161,8 +161,9 @@ def _complete(ctx: Context, tables: TaskTables, queue: Queue, task: Task, key: E
         owner = task.flow.workflow
         if key[4] and not (version_in(task.needs) or task.pin or late_lineage(tables, task)):
             # Pin the workflow as if a worker with that code had claimed the task.
-            if types := tables.releases.types_of(_pinning_worker(ctx, tables, key)):
-                tables.flows.adopt_release(task, Lineage(key[0], key[4], False, types=types))
+            if types := tables.releases.types_of(worker := _pinning_worker(ctx, tables, key)):
+                if not stays_unpinned(ctx, tables, task, worker):
+                    tables.flows.adopt_release(task, Lineage(key[0], key[4], False, types=types))
             else:
                 tables.flows.pin(task, key[4])
         tables.flows.commit(ctx, task, Lease(0, _ACTOR, 0, 0, 0, 0), entry.commit)

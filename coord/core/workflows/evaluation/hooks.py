@@ -57,6 +57,8 @@ from coord.core.workflows.state.tables import FlowTables, around, version_of
 
 _MAX_ERROR: Final = 200  # characters in the history
 
+_FIRST_TASKS: Final = 16
+
 
 class Hooks:
     """The workflows, as the tasks see them."""
@@ -240,6 +242,15 @@ class Hooks:
     def lineage_of(self, task: Task) -> Lineage | None:
         """Return the release that the task's workflow passes on."""
         return lineage_of(self._tables, self._workflow_of(task))
+
+    def first_tasks(self, task: Task) -> list[Task]:
+        """Return the first few tasks of each workflow around a task."""
+        find = self._tables.tasks.tasks.get
+        return [
+            one
+            for workflow in around(self._tables, self._workflow_of(task))
+            for one in islice(filter(None, map(find, workflow.made)), _FIRST_TASKS)
+        ]
 
     def adopt_release(self, task: Task, lineage: Lineage | None) -> None:
         """Give the outermost workflow around a task a release, unless it has one."""

@@ -339,6 +339,8 @@ class ClaimResponse:
                 handover_message(lookup.state, task, last, self._room, lookup.read)
             )
             self._room -= claimed.handover.ByteSize()
+            if not task.release and state.task_tables.releases.is_left_unpinned(state.level, task):
+                claimed.release_problem = "the run began unpinned"
         return work
 
 
