@@ -187,6 +187,7 @@ MetricsListen = Annotated[
         help="Serve Prometheus metrics at this address. Further processes use the following ports",
     ),
 ]
+CopyOf = Annotated[str, typer.Option("--copy-of", hidden=True)]
 Parent = Annotated[int, typer.Option("--parent-pid", hidden=True)]
 
 _DEFAULT_CONNECT_TIMEOUT_MS = 30_000
@@ -265,6 +266,7 @@ def run(
     dry_run: DryRun = False,
     stop_timeout_ms: StopTimeout = DEFAULT_STOP_TIMEOUT_MS,
     pin_releases: PinReleases = None,
+    copy_of: CopyOf = "",
 ) -> None:
     """Serve the handlers of a Python module."""
     if pin_releases and keep_releases:
@@ -301,6 +303,8 @@ def run(
     if is_default or pin_releases or keep_releases or dry_run:
         release = _release(registry, config, process, module, not keep_releases, dry_run)
         release = replace(release, is_default=is_default)
+        if copy_of:
+            release = release.named_as_in(folder, copy_of)
     runner = IsolatingRunner(registry, module, folder, kill_after_ms=config.cancel_grace_ms)
     _serve(
         RegistryRunner(registry) if debug else runner, config, process, debug=debug, release=release

@@ -81,6 +81,15 @@ class OwnRelease:
             )
         return replace(self, keys=keys)
 
+    def named_as_in(self, copy: str, original: str) -> OwnRelease:
+        """Return the release with the name that it would have if the folder `copy` were at
+        `original`. Workers that each have a temporary copy of a project then share one release."""
+        manifest = self.archive.manifest
+        if self.project is None or self.project.top != Path(copy):
+            return self
+        manifest = replace(manifest, origins={**manifest.origins, ".": original})
+        return replace(self, archive=replace(self.archive, manifest=manifest))
+
     def follow_paths(self) -> None:
         """Let this process replay pinned runs that began in another folder."""
         if self.project is not None and self.project.top.name:

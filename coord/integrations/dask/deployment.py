@@ -16,6 +16,8 @@ from weakref import WeakKeyDictionary
 from distributed import Client as DaskClient
 
 from agentnode.config import DEFAULT_DRAIN_TIMEOUT_MS, WorkerConfig
+from agentnode.errors import LoadError
+from agentnode.releases.keys import find_keys
 from coord.client import NotFoundError, WorkerInfo
 from coord.client.sync import Client
 from coord.client.transport.access import reach
@@ -23,7 +25,7 @@ from coord.common.durations import Duration, to_ms
 from coord.integrations.dask.bundle import DeployError, pack
 from coord.integrations.dask.plugin import WORKER_LABEL, AgentPlugin, status_of
 from coord.integrations.dask.scaling import Demand, QueueDemand, SlotAdaptive
-from coord.security.credentials import SECRET_VARIABLES, Given, text_of
+from coord.security.credentials import RELEASE_KEY_VARIABLE, SECRET_VARIABLES, Given, Origin, text_of
 
 _DEPLOYMENT_LABEL: Final = "dask/deployment"
 _PRIVATE_ADDRESSES: Final = ("tls:", "wss:", "gateway:", "inproc:", "tcp://127.", "tcp://[::1]")
@@ -50,6 +52,7 @@ def deploy(
     log_level: Literal["debug", "info", "warning", "error"] = "info",
     drain_timeout_ms: Duration = DEFAULT_DRAIN_TIMEOUT_MS,
     timeout_ms: Duration = 120_000,
+    pin_releases: bool = True,
 ) -> Deployment:
     """Run a worker for `app` on every present and future Dask worker, and return once the present
     ones have connected. This replaces a deployment of the same `name`, which defaults to the
@@ -57,7 +60,9 @@ def deploy(
 
     `app` is a file, which is shipped with the paths in `include`, or a module name. `slots`
     defaults to each Dask worker's threads. `endpoints`, `credentials` and `namespace` are those of
-    `coord.client.Client`. Raises DeployError if the application or a worker cannot start."""
+    `coord.client.Client`. The workers get this process's release key along with its credentials.
+    `pin_releases=False` is `--no-pin-releases`. Raises DeployError if the application or a worker
+    cannot start."""
     if not isinstance(dask_client, DaskClient) or dask_client.asynchronous:
         raise TypeError("deploy takes a blocking distributed.Client, such as cluster.get_client()")
     if isinstance(include, str | os.PathLike) or isinstance(queues, str):
@@ -76,8 +81,12 @@ def deploy(
     )
     nodes, access = reach(endpoints, credentials, token="", namespace=namespace)
     own = access.credentials
-    ships = own.secure and env.keys().isdisjoint(SECRET_VARIABLES)
-    if ships and not dask_client.scheduler.address.startswith(_PRIVATE_ADDRESSES):
+    has_own_secrets = not env.keys().isdisjoint(SECRET_VARIABLES)
+    ships = own.secure and not has_own_secrets
+    if pin_releases and not has_own_secrets and RELEASE_KEY_VARIABLE not in env:
+        env |= _release_key(nodes, access.origin)
+    is_secret = ships or RELEASE_KEY_VARIABLE in env
+    if is_secret and not dask_client.scheduler.address.startswith(_PRIVATE_ADDRESSES):
         warnings.warn(
             "coord credentials are sent over Dask's unencrypted connections: enable TLS in Dask, or"
             " name a file on the workers with env={'COORD_CREDENTIALS': PATH}",
@@ -93,6 +102,7 @@ def deploy(
         f"--queues={','.join(config.queues)}",
         f"--drain-timeout-ms={config.drain_timeout_ms}",
         *([f"--slots={slots}"] if slots else []),
+        *([] if pin_releases else ["--no-pin-releases"]),
         *(f"--label={key}={value}" for key, value in (labels or {}).items()),
         f"--label={_DEPLOYMENT_LABEL}={deployment._id}",
     ]
@@ -103,6 +113,15 @@ def deploy(
         deployment.close()
         raise
     return deployment
+
+
+def _release_key(nodes: Sequence[str], origin: Origin) -> dict[str, str]:
+    """Return the variable with this process's key. Without one, the workers look for their own."""
+    try:  # `find_keys` would take the variable out of the caller's environment
+        keys = os.environ.get(RELEASE_KEY_VARIABLE, "").strip() or ",".join(find_keys(nodes, origin))
+    except LoadError as error:
+        raise DeployError(str(error)) from None
+    return {RELEASE_KEY_VARIABLE: keys} if keys else {}
 
 
 class Deployment:

@@ -33,6 +33,8 @@ from coord.security.credentials import (
 )
 
 WORKER_LABEL: Final = "dask/worker"
+# A release's name depends on its folder, and each process has another one.
+_NOMINAL_FOLDER: Final = "/coord-dask/app"
 _POLL_S: Final = 0.1
 _FIRST_PAUSE_S: Final = 1.0
 _MAX_PAUSE_S: Final = 30.0
@@ -127,6 +129,7 @@ class AgentPlugin(WorkerPlugin):
         command = [
             *(sys.executable, "-m", "agentnode", "run", self._bundle.reference),
             f"--parent-pid={os.getpid()}",
+            f"--copy-of={_NOMINAL_FOLDER}",
             f"--name=dask-{worker.name}",
             f"--label={WORKER_LABEL}={worker.address}",
             f"--slots={worker.state.nthreads}",

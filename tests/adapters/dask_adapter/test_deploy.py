@@ -131,6 +131,12 @@ async def test_a_deployment_ships_its_files_and_offers_dasks_resources(tmp_path:
         assert (worker.slots, offered) == (2, {"cpu": 2, "gpu": 1, "memory_mb": 2_048})
         await site.start(1)
         await site.finish(1)
+        # Another process has another folder, and must still have the same release.
+        other = await site.deploy(name="other")
+        (release,) = await client.deployments.releases()
+        assert release.workers == 2
+        assert (await client.tasks.get(site.tasks[1])).release == release.name
+        await asyncio.to_thread(other.close)
         await asyncio.to_thread(deployment.close)
         assert not await client.workers.list()
         assert not list((tmp_path / "dask").rglob("coord-*"))
@@ -249,6 +255,11 @@ async def test_credentials_errors_and_a_second_deploy(tmp_path: Path) -> None:
                 await site.deploy(include=[], queues=[], credentials=own)
             with pytest.raises(DeployError, match=r"could not start.*No module named 'settings'"):
                 await site.deploy(include=[], credentials=own)
+            with pytest.raises(DeployError, match=r"could not start.*COORD_RELEASE_KEY"):
+                await site.deploy(credentials=own)
+            await site.deploy(credentials=own, pin_releases=False)
+            assert not await client.deployments.releases()
+            os.environ["COORD_RELEASE_KEY"] = "a key for tests only"
             first = await site.deploy(credentials=own)
             await site.start(1)
             await site.deploy(credentials=own, slots="auto")
