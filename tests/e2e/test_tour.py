@@ -77,12 +77,11 @@ def test_the_script_of_the_concepts_prints_what_the_page_shows(tmp_path: Path) -
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not shutil.which("openssl"), reason="install openssl")
 def test_the_first_deploy_stores_a_release(cluster: LocalCluster, tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text(Page("guides/tutorial.md").block("# reporter.py"))
     (deploy,) = Page("guides/deploying.md", "").blocks("bash")
     script = f"export COORD_ENDPOINTS={','.join(cluster.endpoints)}\n"
-    script += deploy.replace("--pin-releases\n", "--pin-releases >log 2>&1 &\n")
+    script += deploy.replace("app.py\n", "app.py >log 2>&1 &\n")
     script += until_logged("worker started") + "coord deployment list"
     assert " current " in paste(script, tmp_path)
 
