@@ -8,7 +8,7 @@ imports the application. The target is at most one second more.
     python -m bench.profiling.release_wake --active [ROUNDS]
 
 This replaces a worker while it has 200 runs of 20 steps, each of which waits half a second, like a
-model call. It measures from the first submit to the last result, with and without `--pin-releases`.
+model call. It measures from the first submit to the last result, with and without pinning.
 The target is at most 10% more, plus one import."""
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ async def measure(rounds: int) -> list[tuple[float, float]]:
 
 async def _active_s(*, pins: bool) -> tuple[float, float]:
     """Return the seconds that the active runs take, and those of an import."""
-    options = [f"--slots={ACTIVE_RUNS}", "--drain-timeout-ms=1", *["--pin-releases"] * pins]
+    options = [f"--slots={ACTIVE_RUNS}", "--drain-timeout-ms=1", *["--no-pin-releases"] * (not pins)]
     async with Client() as client:
         with _deployed(0, *options) as folder:
             await _waiting_run(client)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import secrets
 import shutil
 import signal
 import sys
@@ -55,7 +56,7 @@ class Agents:
     def __init__(self, directory: Path, hold: Callable[[ProcessRecord], None]) -> None:
         self._directory, self._hold = directory, hold
         self.credentials_file: Path | None = None
-        self._endpoints = ""
+        self._endpoints, self._release_key = "", secrets.token_hex()
         self._processes: dict[str, ProcessRecord] = {}
         self._services: dict[str, str] = {}  # by the name of the agent
 
@@ -108,6 +109,7 @@ class Agents:
             *arguments,
         ]
         environment = node_environment(os.environ) | {"CHAOS_WORKER": name}
+        environment["COORD_RELEASE_KEY"] = self._release_key  # the addresses may not be on loopback
         if self.credentials_file is not None:
             environment["COORD_CREDENTIALS"] = str(self.credentials_file)
         self._processes[name] = spawn_detached(command, self.log_path(name), environment)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import secrets
 import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -49,6 +50,7 @@ class Workers:
     def __init__(self, directory: Path, network: Network) -> None:
         self._directory, self._network = directory, network
         self.credentials_file: Path | None = None
+        self._release_key = secrets.token_hex()
         self._workers: dict[str, _Worker] = {}
         self._exits: list[WorkerExit] = []
 
@@ -62,6 +64,7 @@ class Workers:
         found["AGENTNODE_WORKSPACE_DIR"] = str(self.disk(name))  # a check may run handlers too
         addresses = map(self._network.client_address, self._network.node_ids)
         found["COORD_ENDPOINTS"] = ",".join(addresses)
+        found["COORD_RELEASE_KEY"] = self._release_key  # the addresses may not be on loopback
         if self.credentials_file is not None:
             found["COORD_CREDENTIALS"] = str(self.credentials_file)
         # `agentnode` and `coord` are found even if their virtual environment is not activated.

@@ -49,6 +49,16 @@ def test_slots_are_a_number_or_automatic(slots: str) -> None:
     assert f'"--slots={json.loads(slots)}"' in json.dumps(only(found, "Deployment"))
 
 
+@pytest.mark.slow
+def test_only_workers_get_the_release_key_and_the_chart_creates_none() -> None:
+    found = render(*REQUIRED, *WORKER, "--set", "worker.releaseKeySecret=signing")
+    (worker,) = only(found, "Deployment")["spec"]["template"]["spec"]["containers"]
+    source = {"secretKeyRef": {"name": "signing", "key": "release.key"}}
+    assert {"name": "COORD_RELEASE_KEY", "valueFrom": source} in worker["env"]
+    assert json.dumps(found).count("signing") == 1
+    assert "Secret" not in [one["kind"] for one in found]
+
+
 def test_a_cluster_can_form_and_only_nodes_count_towards_its_budget() -> None:
     found = render(*REQUIRED, *WORKER)
     nodes = only(found, "StatefulSet")["spec"]

@@ -82,6 +82,7 @@ def start_the_worker_and_the_dashboard(server: Terminal) -> None:
         install -D -m 644 tests/support/workspace_agent.py /opt/agents/reports/agent.py
         {COORD} user create reports --role worker
         {COORD} token create --user reports --out /etc/coord/reports.credentials
+        echo COORD_RELEASE_KEY=$(cat cluster/release.key) >/etc/coord/reports.env
         cp cluster/n1/tls/ca.crt /etc/coord/ca.crt
         echo COORD_ENDPOINTS=127.0.0.1:7400 >/etc/coord/web.env
     """)

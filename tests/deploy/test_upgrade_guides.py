@@ -36,6 +36,9 @@ def test_compose_replaces_a_node_only_when_the_previous_one_is_ready():
         *nodes[1],
         *nodes[2],
         "up web",
+        "run init",
+        "run worker-credentials",
+        "up worker",
     ]
 
 

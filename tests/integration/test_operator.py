@@ -64,7 +64,7 @@ async def deployed(client, base, *, fixed):
         return len(workers) == count and all(one.types for one in workers)
 
     async with AsyncExitStack() as stack:
-        for queue, options in ("pinned", ["--pin-releases"]), ("unpinned", []):
+        for queue, options in ("pinned", []), ("unpinned", ["--no-pin-releases"]):
             (folder := base / f"{queue}-{fixed}").mkdir()
             source = APP.read_text().replace("FIXED = False", f"FIXED = {fixed}")
             (folder / "app.py").write_text(source)

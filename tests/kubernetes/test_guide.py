@@ -31,6 +31,7 @@ PAGE, AUTOSCALING = Page("operations/kubernetes.md"), Page("operations/autoscali
 UPGRADE = "helm upgrade coord deploy/helm/coord --reuse-values"
 ROLLED_OUT = "kubectl rollout status statefulset/coord --timeout 10m"
 WORKERS_READY = "kubectl rollout status deployment/coord-worker --timeout 5m"
+RELEASE_KEY = "--set worker.releaseKeySecret=agent"
 NODE_PODS = "--selector app.kubernetes.io/component=node"
 WORKER_PODS = "--selector app.kubernetes.io/component=worker"
 
@@ -100,7 +101,7 @@ def test_an_upgrade_from_the_last_release(host: Terminal) -> None:
     assert host.run("helm version --short").startswith("v3.")
     host.run("ln -sfn ../release/deploy")
     install(host)
-    add_workers(host, "agent:0", "--set worker.replicas=2")
+    add_workers(host, "agent:0", "--set worker.replicas=2", in_place_of=RELEASE_KEY)
     assert versions(host) == {LAST_RELEASE}
     load = Load(host)
     load.start_in_a_pod(f"{REGISTRY}/agent:1")
@@ -109,7 +110,7 @@ def test_an_upgrade_from_the_last_release(host: Terminal) -> None:
         prepare_the_worst_rollout(host)
         host.run(f"{UPGRADE}\n{ROLLED_OUT}")
         connect_from_outside(host)
-        host.run(f"{UPGRADE} --set worker.image={REGISTRY}/agent:1\n{WORKERS_READY}")
+        host.run(f"{UPGRADE} --set worker.image={REGISTRY}/agent:1 {RELEASE_KEY}\n{WORKERS_READY}")
         host.run("coord cluster level raise")
     assert versions(host) == {NEW.version}
     with load.during("scaling"):
@@ -170,8 +171,8 @@ def connect_with_another_client(host: Terminal) -> None:
     assert "etcdctl" in host.run("coord kv get outside")
 
 
-def add_workers(host: Terminal, image: str, options: str = "") -> None:
-    script = PAGE.block("worker.enabled").replace("agent:1", image).rstrip()
+def add_workers(host: Terminal, image: str, options: str = "", in_place_of: str = "") -> None:
+    script = PAGE.block("worker.enabled").replace("agent:1", image).replace(in_place_of, "").rstrip()
     host.run(f"{script} {options}\n{WORKERS_READY}")
     script = 'git init -q; cp /bin/true .; cp true ~; ./true; ~/true; echo "in $PWD"'
     assert "in /tmp/" in in_a_workspace(host, script)

@@ -158,6 +158,7 @@ async def test_handlers_get_a_token_of_their_own_and_leave_none_behind(
 ) -> None:
     (tmp_path / "handlers.py").write_text(HANDLERS)
     env = bare_environment(COORD_TOKEN=bot, COORD_ENDPOINTS=",".join(admin.endpoints))
+    env["COORD_RELEASE_KEY"] = "a key for tests only"
     async with agent(tmp_path, "run", "handlers.py", "--queues", "q", env=env) as process:
         for kind in ("here", "apart"):
             found = await _result(admin, kind)

@@ -17,8 +17,10 @@ _get_command = cache(typer.main.get_command)  # building the commands takes long
 
 
 def bare_environment(**variables: str) -> dict[str, str]:
-    """Return an environment with only these variables and the location of cached bytecode."""
-    return {k: v for k, v in os.environ.items() if k == "PYTHONPYCACHEPREFIX"} | variables
+    """Return an environment with only these variables, and the tests' places for cached bytecode
+    and for the user's configuration."""
+    kept = "PYTHONPYCACHEPREFIX", "XDG_CONFIG_HOME"
+    return {k: v for k, v in os.environ.items() if k in kept} | variables
 
 
 def coord_process(*arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[str]:

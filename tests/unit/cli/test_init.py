@@ -43,6 +43,17 @@ def test_the_same_command_again_changes_nothing(cli: Cli, tmp_path: Path) -> Non
     assert (tmp_path / "c" / "admin.credentials").read_bytes() == before
 
 
+def test_an_existing_cluster_gets_a_release_key_once(cli: Cli, tmp_path: Path) -> None:
+    command = ("init", "--dir", str(tmp_path / "c"))
+    path = Path(cli(*command, "-o", "json").json["release_key"])
+    path.unlink()
+    assert "has a new release key" in cli(*command).out
+    key = path.read_text()
+    for options in (), ("--renew",), ("--new-authority",):
+        assert cli(*command, *options).code == 0
+    assert path.read_text() == key
+
+
 def test_another_cluster_is_not_written_over_it(cli: Cli, tmp_path: Path) -> None:
     cli("init", "--dir", str(tmp_path / "c"), "--nodes", "n1=host1")
     refused = cli("init", "--dir", str(tmp_path / "c"), "--nodes", "n1=host2")

@@ -13,6 +13,7 @@ from agentnode.errors import LoadError
 from agentnode.releases import archive
 from agentnode.releases.own import own_release
 from agentnode.runners.loading import load_registry
+from coord.security.credentials import Origin
 from tests.support.repositories import git, new_repository
 
 APP = """
@@ -127,10 +128,10 @@ def test_what_cannot_be_kept_is_refused_with_the_remedy(release_in, tmp_path, mo
     monkeypatch.setattr("agentnode.base.identity._taken", {})
     monkeypatch.setenv("COORD_RELEASE_KEY", " , ")
     own = release_in(tmp_path)
-    with pytest.raises(LoadError, match="needs a secret in COORD_RELEASE_KEY"):
-        own.with_keys()
+    with pytest.raises(LoadError, match="Set COORD_RELEASE_KEY"):
+        own.with_keys(["coord.invalid:1"], Origin())
     monkeypatch.setenv("COORD_RELEASE_KEY", "the newer of two keys, old")
-    assert own.with_keys().keys == ["the newer of two keys", "old"]
+    assert own.with_keys(["coord.invalid:1"], Origin()).keys == ["the newer of two keys", "old"]
     assert "COORD_RELEASE_KEY" not in os.environ
 
 
