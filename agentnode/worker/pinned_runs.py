@@ -34,7 +34,9 @@ async def warn_of_unserved_runs(client: Client, config: WorkerConfig) -> None:
         pause_s = min(4 * pause_s, _MAX_PAUSE_S)
 
 
-async def _check(client: Client, queue: str, reported: set[tuple[str, str]], is_lasting: bool) -> bool:
+async def _check(
+    client: Client, queue: str, reported: set[tuple[str, str]], is_lasting: bool
+) -> bool:
     """Return whether the queue must be checked again."""
     try:
         tasks = await _pinned_tasks(client, queue)

@@ -104,7 +104,11 @@ async def measure(rounds: int) -> list[tuple[float, float]]:
 
 async def _active_s(*, pins: bool) -> tuple[float, float]:
     """Return the seconds that the active runs take, and those of an import."""
-    options = [f"--slots={ACTIVE_RUNS}", "--drain-timeout-ms=1", *["--no-pin-releases"] * (not pins)]
+    options = [
+        f"--slots={ACTIVE_RUNS}",
+        "--drain-timeout-ms=1",
+        *["--no-pin-releases"] * (not pins),
+    ]
     async with Client() as client:
         with _deployed(0, *options) as folder:
             await _waiting_run(client)

@@ -172,7 +172,9 @@ def connect_with_another_client(host: Terminal) -> None:
 
 
 def add_workers(host: Terminal, image: str, options: str = "", in_place_of: str = "") -> None:
-    script = PAGE.block("worker.enabled").replace("agent:1", image).replace(in_place_of, "").rstrip()
+    script = (
+        PAGE.block("worker.enabled").replace("agent:1", image).replace(in_place_of, "").rstrip()
+    )
     host.run(f"{script} {options}\n{WORKERS_READY}")
     script = 'git init -q; cp /bin/true .; cp true ~; ./true; ~/true; echo "in $PWD"'
     assert "in /tmp/" in in_a_workspace(host, script)

@@ -9,8 +9,8 @@ from typing import Final
 
 from coord.common.records import NamedTuple
 from coord.core.deployments.state import DeploymentTables
-from coord.core.scheduling.versions import MAX_VERSIONS
 from coord.core.scheduling.default_pins import DEFAULT_PINS_LABEL
+from coord.core.scheduling.versions import MAX_VERSIONS
 from coord.core.state import State
 
 MAX_RELEASES_LISTED: Final = 10_000
@@ -64,7 +64,9 @@ def list_releases(state: State, namespace: str) -> list[ReleaseInfo]:
     releases = tables.releases
     own = [one for one in tables.scheduling.workers if state.sessions[one].namespace == namespace]
     # A worker that pins nothing yet counts too, so that its stored release is not deleted.
-    names = (releases.of_session(one) or releases.of_session(one, DEFAULT_PINS_LABEL) for one in own)
+    names = (
+        releases.of_session(one) or releases.of_session(one, DEFAULT_PINS_LABEL) for one in own
+    )
     workers = Counter(filter(None, names))
     needed = releases.needed.get(namespace, {})
     return [

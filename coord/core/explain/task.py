@@ -32,6 +32,7 @@ from coord.core.explain.relatives import Relatives, held_by_ancestors, relatives
 from coord.core.explain.requests import awaited_agents
 from coord.core.journal.approvals import approval_in
 from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, PARKED, Blocker, no_workers
+from coord.core.scheduling.default_pins import PINS_LABEL
 from coord.core.scheduling.versions import version_in
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
@@ -52,7 +53,6 @@ from coord.core.tasks.queues.ranks import rank_of
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import blocks_key, is_ordered
 from coord.core.tasks.records import GivenBack, Task, serial_of, task_id_of
-from coord.core.scheduling.default_pins import PINS_LABEL
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.tables import TaskTables
 

@@ -25,7 +25,13 @@ from coord.common.durations import Duration, to_ms
 from coord.integrations.dask.bundle import DeployError, pack
 from coord.integrations.dask.plugin import WORKER_LABEL, AgentPlugin, status_of
 from coord.integrations.dask.scaling import Demand, QueueDemand, SlotAdaptive
-from coord.security.credentials import RELEASE_KEY_VARIABLE, SECRET_VARIABLES, Given, Origin, text_of
+from coord.security.credentials import (
+    RELEASE_KEY_VARIABLE,
+    SECRET_VARIABLES,
+    Given,
+    Origin,
+    text_of,
+)
 
 _DEPLOYMENT_LABEL: Final = "dask/deployment"
 _PRIVATE_ADDRESSES: Final = ("tls:", "wss:", "gateway:", "inproc:", "tcp://127.", "tcp://[::1]")
@@ -118,7 +124,9 @@ def deploy(
 def _release_key(nodes: Sequence[str], origin: Origin) -> dict[str, str]:
     """Return the variable with this process's key. Without one, the workers look for their own."""
     try:  # `find_keys` would take the variable out of the caller's environment
-        keys = os.environ.get(RELEASE_KEY_VARIABLE, "").strip() or ",".join(find_keys(nodes, origin))
+        keys = os.environ.get(RELEASE_KEY_VARIABLE, "").strip() or ",".join(
+            find_keys(nodes, origin)
+        )
     except LoadError as error:
         raise DeployError(str(error)) from None
     return {RELEASE_KEY_VARIABLE: keys} if keys else {}

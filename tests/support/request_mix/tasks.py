@@ -2,9 +2,9 @@
 
 from coord.common.journal_keys import PARKED_KEY
 from coord.common.released_messages import CHANGED, STAYS, UNUSABLE
+from coord.core.scheduling.default_pins import PINS_LABEL, RELEASE_LABEL
 from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.records import serial_of
-from coord.core.scheduling.default_pins import PINS_LABEL, RELEASE_LABEL
 from coord.core.tasks.states import CANCELLED, DEAD
 from tests.support.request_mix.draws import RELEASES, TYPES, recipe
 
