@@ -55,9 +55,7 @@ def pin_at_claim(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> 
         if pin is not None:
             set_pin(ctx, tables, task, task.release, None)
     elif pin is None:
-        if (task.journal_size or task.checkpoint or task.flow) and stays_unpinned(
-            ctx, tables, task, lease.session_id
-        ):
+        if stays_unpinned(ctx, tables, task, lease.session_id):
             return
         # A run from `--keep-releases` may still take this worker's code if its own is unusable.
         former = "" if task.is_bound or task.release in ("", own) else own
@@ -95,7 +93,9 @@ def _has_begun_unpinned(tables: TaskTables, task: Task) -> bool:
         return False
     if task.state is COMPLETED:
         return bool(task.token)  # otherwise its result came from the cache
-    return bool(task.checkpoint or (task.journal_size and tables.mail.hooks.has_calls(task)))
+    if task.wait is not None or task.checkpoint:  # a sleep has no entry until it is replayed
+        return True
+    return bool(task.journal_size) and tables.mail.hooks.has_calls(task)
 
 
 def loosen(ctx: Context, tables: TaskTables, task: Task) -> None:

@@ -69,6 +69,7 @@ def test_run_passes_everything_on(served: list[tuple[Any, WorkerConfig, str]]) -
         *("--resource", "gpu=2"),
         *("--endpoints", "h:1,h:2", "--name", "me", "--lease-ttl-ms", "900"),
         *("--drain-timeout-ms", "7"),
+        env={"COORD_RELEASE_KEY": "a key for tests only"},
     )
     assert result.exit_code == 0, result.output
     ((runner, config, endpoints),) = served

@@ -339,9 +339,13 @@ class ClaimResponse:
                 handover_message(lookup.state, task, last, self._room, lookup.read)
             )
             self._room -= claimed.handover.ByteSize()
-            if not task.release and state.task_tables.releases.is_left_unpinned(state.level, task):
-                claimed.release_problem = "the run began unpinned"
+            _show_if_unpinned(state, task, claimed)
         return work
+
+
+def _show_if_unpinned(state: State, task: Task, claimed: task_pb2.ClaimedTask) -> None:
+    if not task.release and state.task_tables.releases.is_left_unpinned(state.level, task):
+        claimed.release_problem = "the run began unpinned"
 
 
 def _show_rare(state: State, task: Task, claimed: task_pb2.ClaimedTask) -> None:

@@ -109,9 +109,8 @@ async def test_an_unpinned_agent_is_pinned_from_its_next_restart(site):
 
 async def test_a_workflow_that_began_unpinned_stays_unpinned(site):
     await deploy(site, shop("a"))
-    await site.client.queues.pause("default")
     run = await flows.flow.start()
-    await site.client.queues.resume("default")
+    await site.wait(1)
     await deploy(site, shop("b"), "b")
     await site.wait(25)
     await deploy(site, shop("c"))
