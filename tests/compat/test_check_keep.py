@@ -50,7 +50,7 @@ class Site:
 
     @asynccontextmanager
     async def working(self, build, module):
-        worker = await self.start(build, "run", module)
+        worker = await self.start(build, "run", module, *["--no-pin-releases"] * (build is NEW))
         try:
             yield
         finally:

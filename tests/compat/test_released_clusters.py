@@ -401,13 +401,16 @@ async def test_old_certificates_are_replaced(
 
 
 @on_releases("0.3.0", since="0.3.0")
-async def test_runs_meet_edited_code(facts: Facts, folder: Path) -> None:
+async def test_runs_meet_edited_code(
+    facts: Facts, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """An operator keeps the outcome of a changed step. A renamed field parks a stateful agent until
     its code is rolled back."""
 
     async def parked_reason() -> str:
         return "".join(one.parked for one in await client.tasks.list("edited"))
 
+    monkeypatch.setenv("COORD_RELEASE_KEY", "a key for tests only")
     async with serving(folder, facts) as cluster, cluster.connect() as client:
         endpoints, edited = cluster.nodes.endpoints, PROGRAM.replace("brief", "friendly")
         check = await run_program(folder, edited, endpoints, "check", "--keep", "--yes")

@@ -74,7 +74,8 @@ async def vanish(folder: str, ctx: AsyncTaskContext) -> str:
 async def test_tasks_are_isolated_before_their_last_allowed_loss(
     tmp_path: Path, count: int
 ) -> None:
-    (tmp_path / "handlers.py").write_text(f"{HANDLERS}\nNEIGHBOURS = {count}\n")
+    (project := tmp_path / "project").mkdir()  # so that the handlers' files change no release
+    (project / "handlers.py").write_text(f"{HANDLERS}\nNEIGHBOURS = {count}\n")
     queue, payload = f"q-{uuid.uuid4().hex[:8]}", json.dumps(str(tmp_path)).encode()
     async with local_node() as node, Client(node.address) as client:
         await client.limits.set("effects", slots=2)
@@ -88,9 +89,9 @@ async def test_tasks_are_isolated_before_their_last_allowed_loss(
         tasks = await client.tasks.submit_many(specs)
         run = ["run", "handlers.py", "--queues", queue, "--endpoints", node.address]
         options = ["--slots", str(count + 1), "--lease-ttl-ms"]
-        async with agent(tmp_path, *run, *options, "3000") as first:
+        async with agent(project, *run, *options, "3000") as first:
             assert await first.wait(60) == -signal.SIGKILL
-        async with agent(tmp_path, *run, *options, "15000") as second:
+        async with agent(project, *run, *options, "15000") as second:
             ids = [task.task_id for task in tasks]
             await client.tasks.wait(ids[1:], timeout_ms=90_000)
             (tmp_path / "finished").touch()

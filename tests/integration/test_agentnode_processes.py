@@ -79,7 +79,7 @@ async def ended(client: Client, *tasks: SubmittedTask, timeout_ms: int = 30_000)
 
 @asynccontextmanager
 async def worker_here(client: Client, queue: str, folder: Path) -> AsyncIterator[None]:
-    """Run a worker in this process, to take over from the one under test."""
+    """Run a worker in this process, to take over from one with `--no-pin-releases`."""
     registry = runpy.run_path(str(folder / "handlers.py"), run_name="handlers")["registry"]
     async with Client(client.endpoints, name="worker", kind="worker") as own:
         worker = Worker(own, RegistryRunner(registry), config(queues=(queue,)))
@@ -133,7 +133,8 @@ async def test_run_serves_the_hello_example(
         {"total": 6},
         "announced by attempt 1",
     ]
-    assert [(w.queues, w.slots, dict(w.labels)) for w in workers] == [((queue,), 3, {"zone": "a"})]
+    assert [(w.queues, w.slots, w.labels["zone"]) for w in workers] == [((queue,), 3, "a")]
+    assert {task.release for task in done} == {workers[0].labels["coord/pins-releases"]}
     gone = [s for s in await client.sessions.list(kind="worker") if s.name == queue]
     assert gone == []
 
@@ -180,7 +181,7 @@ async def test_drain_time_out_gives_the_task_back_with_its_checkpoint(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:
     task = await submit_step(client, queue, folder, checkpoint="yes", obedient="yes")
-    async with agent(folder, *run, "--drain-timeout-ms", "50") as process:
+    async with agent(folder, *run, "--drain-timeout-ms", "50", "--no-pin-releases") as process:
         await eventually(lambda: started(folder))
         process.signal(signal.SIGTERM)
         assert await process.wait() == 0
@@ -214,7 +215,7 @@ async def test_killed_agent_loses_its_task_to_another_and_one_commit_remains(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:
     task = await submit_step(client, queue, folder, checkpoint="yes", effect="yes")
-    short = [*run, "--lease-ttl-ms", "1000"]
+    short = [*run, "--lease-ttl-ms", "1000", "--no-pin-releases"]
     async with agent(folder, *short) as victim:
         await eventually(lambda: started(folder, 1))
         victim.signal(signal.SIGKILL)
@@ -236,7 +237,7 @@ async def test_suspended_agent_wakes_up_to_a_lost_lease_and_commits_nothing(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:
     task = await submit_step(client, queue, folder)
-    short = [*run, "--lease-ttl-ms", "2000"]
+    short = [*run, "--lease-ttl-ms", "2000", "--no-pin-releases"]
     async with agent(folder, *short) as sleeper:
         await eventually(lambda: started(folder, 1))
         sleeper.signal(signal.SIGSTOP)

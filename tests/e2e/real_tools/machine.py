@@ -65,6 +65,7 @@ async def machine(folder: Path, variables: Mapping[str, str]) -> AsyncIterator[C
         "PATH": _PATH,
         "HOME": str(disk),
         "TMPDIR": str(disk),
+        "COORD_RELEASE_KEY": "a key for tests only",  # the home directory is lost with the disk
         "GIT_CONFIG_NOSYSTEM": "1",
         "PYDANTIC_DISABLE_PLUGINS": "__all__",
         "PYTHONPATH": str(ROOT),

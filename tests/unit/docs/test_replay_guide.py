@@ -42,7 +42,7 @@ async def test_an_edited_prompt_is_shown_and_predicted(tmp_path, monkeypatch):
         shell = Shell([node.address], agentnode=agentnode)
         submit, replay = PAGE.block("task submit").splitlines()
         await shell.run(submit)
-        worker = await start("run", "app.py")
+        worker = await start("run", "app.py", "--no-pin-releases")
         try:
             await eventually(is_waiting)
         finally:
