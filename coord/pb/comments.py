@@ -209,7 +209,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.ClaimedTask.max_lost_leases": "The number of lost leases at which the task is dead. Set once the task has lost a lease.",
     "coord.v1.ClaimedTask.queued_ms": "How long the task was ready before this claim.",
     "coord.v1.ClaimedTask.release": "For a worker that keeps releases: the task's release, unless that is the worker's own.",
-    "coord.v1.ClaimedTask.release_problem": "Why that release cannot continue the task, if that is known.",
+    "coord.v1.ClaimedTask.release_problem": "Why that release cannot continue the task, if that is known. Without a `release`, why a worker that pins releases has not pinned it.",
     "coord.v1.ClaimedTask.resources": "The resources reserved on the worker.",
     "coord.v1.ClaimedTask.submitted_unix_ms": "When the task was created. It distinguishes tasks with the same ID in different clusters.",
     "coord.v1.ClaimedTask.trace": "The trace context of the task's submission, or of its workflow's start.",
