@@ -34,6 +34,7 @@ from agentnode.releases.turns import MAX_PINNED_PROCESSES, MAX_PROCESSES, Turns
 from agentnode.runners.in_process import RegistryRunner, Runner
 from agentnode.runners.process_pool import Crash
 from agentnode.worker.lease_keeper_client import KeeperProcess
+from agentnode.worker.startup import retry_at_start
 from agentnode.worker.worker import Worker
 from coord.client import ClaimedTask, Client
 from coord.client.types import SparedTask
@@ -95,7 +96,7 @@ class ReleaseRunner:
     async def serving(self, worker: Worker) -> AsyncIterator[None]:
         """Store the release before the worker runs. Raises WorkerRefusedError and CoordError."""
         try:
-            await self._store.save()
+            await retry_at_start(self._client, self._store.save, worker._config, worker._stop)
         except CoordError as error:
             if is_worth_repeating(error):
                 raise

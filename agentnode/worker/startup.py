@@ -5,10 +5,12 @@ from __future__ import annotations
 
 import asyncio
 import functools
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import CoordError, is_worth_repeating
+from agentnode.config import WorkerConfig
 from agentnode.handler.nondeterminism.scan import scan
 from agentnode.handler.registry import Registry
 from coord.client import Client
@@ -35,6 +37,24 @@ async def open_session(client: Client, connect_timeout_ms: int) -> None:
         else:
             return
         await asyncio.sleep(RETRY_S)
+
+
+async def retry_at_start(
+    client: Client, call: Callable[[], Awaitable[None]], config: WorkerConfig, stop: asyncio.Event
+) -> None:
+    """Make a call that the worker needs, and wait for the cluster as long as `open_session` does.
+    Return early if the worker is stopped. Raises CoordError."""
+    deadline = Deadline(max(config.connect_timeout_ms, 1))
+    while not stop.is_set():
+        try:
+            return await call()
+        except CoordError as error:
+            if not is_worth_repeating(error):
+                raise
+            if deadline.remaining_s <= RETRY_S and not keeps_waiting(client, error):
+                raise
+        await asyncio.sleep(RETRY_S)
+    return None
 
 
 async def claim_stored_data(client: Client, registry: Registry | None) -> None:

@@ -7,6 +7,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from agentnode import Agent, Context
+from agentnode.releases.store import Store
+from coord.client import UnavailableError
 from coord.core.base.levels import DEFAULT_PINS_LEVEL
 from coord.node.rpc import server
 from coord.node.runtime.driver import Driver
@@ -89,6 +91,20 @@ async def test_it_stays_unpinned_while_a_pinning_worker_advances_it(site, first)
     await site.client.tasks.signal(task, "again")
     await site.wait()
     assert await site.outcome(task) == "c"
+
+
+async def test_a_worker_waits_out_an_election_to_store_its_release(site, monkeypatch):
+    save, errors = Store.save, [UnavailableError("no leader", "NO_LEADER", retryable=True)] * 3
+
+    async def after_errors(store):
+        if errors:
+            raise errors.pop()
+        await save(store)
+
+    monkeypatch.setattr(Store, "save", after_errors)
+    await deploy(site, shop("a"), "a")
+    await site.wait()
+    assert await site.go(await site.start()) == ["a", "a"]
 
 
 async def test_a_signal_before_the_first_claim_does_not_begin_a_run(site):
