@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import secrets
 import shutil
 import signal
 import sys
@@ -34,18 +33,20 @@ WORKFLOW_QUEUE = "chaos-workflows"
 LEASE_MS = 1_500
 SCRIPT_LEASE_MS = 4_000  # a lease that a busy machine lets expire would cause an overlap
 SCRIPT = 'task=$(cat) && sleep 0.1 && printf "%s" "$task"'
+# These handlers are installed with the harness, so a release would copy the working directory.
+_RUN = "run", "--no-pin-releases"
 # What agents serve, by the name of the workload: a queue, how its tasks are run, and the last
 # arguments, which override the usual options.
 SERVICES = {
     "agents": (QUEUE, ["exec"], ["--", shutil.which("sh") or "/bin/sh", "-c", SCRIPT]),
-    "journal": (JOURNAL_QUEUE, ["run", "chaos.handlers.journal:registry"], []),
-    "transfers": (TRANSFER_QUEUE, ["run", "chaos.handlers.transfers:agent"], []),
+    "journal": (JOURNAL_QUEUE, [*_RUN, "chaos.handlers.journal:registry"], []),
+    "transfers": (TRANSFER_QUEUE, [*_RUN, "chaos.handlers.transfers:agent"], []),
     "scripts": (
         SCRIPT_QUEUE,
-        ["run", "chaos.handlers.scripts:agent"],
+        [*_RUN, "chaos.handlers.scripts:agent"],
         ["--slots", "8", "--lease-ttl-ms", str(SCRIPT_LEASE_MS), "--drain-timeout-ms", "0"],
     ),
-    "workflows": (WORKFLOW_QUEUE, ["run", "chaos.handlers.workflows:agent"], []),
+    "workflows": (WORKFLOW_QUEUE, [*_RUN, "chaos.handlers.workflows:agent"], []),
 }
 
 
@@ -56,7 +57,7 @@ class Agents:
     def __init__(self, directory: Path, hold: Callable[[ProcessRecord], None]) -> None:
         self._directory, self._hold = directory, hold
         self.credentials_file: Path | None = None
-        self._endpoints, self._release_key = "", secrets.token_hex()
+        self._endpoints = ""
         self._processes: dict[str, ProcessRecord] = {}
         self._services: dict[str, str] = {}  # by the name of the agent
 
@@ -109,7 +110,6 @@ class Agents:
             *arguments,
         ]
         environment = node_environment(os.environ) | {"CHAOS_WORKER": name}
-        environment["COORD_RELEASE_KEY"] = self._release_key  # the addresses may not be on loopback
         if self.credentials_file is not None:
             environment["COORD_CREDENTIALS"] = str(self.credentials_file)
         self._processes[name] = spawn_detached(command, self.log_path(name), environment)

@@ -189,6 +189,7 @@ def run_demo(options: Options, screen: Screen) -> Verdict:
         with playground(
             "coord.demo.stdlib_report.workflow",
             *("--slots", "2"),
+            "--no-pin-releases",  # its handlers are part of coord, not of the working directory
             agents=options.agents,
             nodes=options.nodes,
             secure=options.secure,

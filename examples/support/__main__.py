@@ -19,6 +19,9 @@ from coord.client.sync import Client
 from examples.playground import Playground, playground
 from examples.support import mail
 
+# The example shows how replay protects a run from an edit, which a pinned run would never meet.
+UNPINNED = "--slots", "20", "--no-pin-releases"
+
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/example support", description=__doc__)
@@ -106,7 +109,7 @@ def test(listener: socket.socket, customers: int, links: list[str], folder: str)
     from examples.support import deployment, desk, load_test
 
     source = Path(shutil.copy(desk.__file__, folder))  # the test edits this copy
-    with playground(str(source), "--slots", "20", agents=2) as place:
+    with playground(str(source), *UNPINNED, agents=2) as place:
         site = deployment.Processes(place, source)
         report = asyncio.run(load_test.run(site, listener, customers, links))
     return 0 if report.verdict() else 1
@@ -115,7 +118,7 @@ def test(listener: socket.socket, customers: int, links: list[str], folder: str)
 def serve(listener: socket.socket, url: str) -> int:
     from examples.support import web
 
-    with playground("examples.support.desk", "--slots", "20", agents=2) as place:
+    with playground("examples.support.desk", *UNPINNED, agents=2) as place:
         place.cluster.start_web()
         wait_for_task_types(place)
         dashboard = place.cluster.web_url or ""

@@ -38,7 +38,10 @@ async def stale_result(trial: Trial) -> None:
     tasks = trial.client.tasks
     task = await trial.submit("work")
     stale = await trial.report(task, "work")
-    session_id = (await tasks.get(task)).session_id
+    held = await tasks.get(task)
+    session_id = held.session_id
+    if held.release:  # only a worker that pins releases could claim it
+        await trial.client.deployments.move(held.release, "", task_id=task)
     with trial.worker.partitioned():
         await trial.client.workers.drain(session_id)  # so that the suite is the next holder
         await trial.revoke(stale)
