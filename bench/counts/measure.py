@@ -215,7 +215,8 @@ def counted(directory: Path, base_port: int | None = None) -> Iterator[Counted]:
         cluster.up()
         leader = next(one.client_address for one in cluster.status() if one.role == "leader")
         options = ("--slots", "64", "--lease-ttl-ms", "600000", "--log-level", "warning")
-        argv = _probed(directory / "worker", "agentnode", "run", f"{APP}:agent", *options)
+        run = "run", f"{APP}:agent", "--no-pin-releases"  # the budgets are those of unpinned runs
+        argv = _probed(directory / "worker", "agentnode", *run, *options)
         worker = Child(argv, directory / "worker.log", env={"COORD_ENDPOINTS": leader})
         stack.callback(worker.kill)
         has_lease_keeper = psutil.Process(worker.pid).children

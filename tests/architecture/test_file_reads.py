@@ -55,6 +55,7 @@ EXEMPT = {
     "coord.common.machine": "/proc and /sys",
     "coord.common.processes": "/proc",
     "coord.security.credentials": "checks the mode of the open file, then passes it to the reader",
+    "coord.security.release_key": "syncs a directory, and reads nothing",
     "coord.security.key_pairs": "OpenSSL accepts only paths",
     "coord.common.textfiles": "the reader",
     "coord.workflow.sandbox": "a pipe from the parent process, and /proc",
