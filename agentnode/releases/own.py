@@ -10,8 +10,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from agentnode.base.identity import release_keys
 from agentnode.base.logs import get_logger
+from agentnode.base.ports import ClaimedTask
 from agentnode.config import WorkerConfig
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
@@ -23,13 +23,16 @@ from agentnode.releases.archive import (
     pack,
     python_version,
 )
+from agentnode.releases.keys import find_keys
 from agentnode.releases.source import Source, entry_of, importable_name
 from agentnode.replay.journal.project_paths import ProjectPaths
 from agentnode.runners.in_process import RegistryRunner
-from coord.client.deployment_types import PINS_LABEL, RELEASE_LABEL
+from coord.client.deployment_types import DEFAULT_PINS_LABEL, PINS_LABEL, RELEASE_LABEL
 from coord.client.files.errors import FilesError
 from coord.common.escapes import escape_line
-from coord.security.credentials import RELEASE_KEY_VARIABLE
+from coord.core.base.levels import DEFAULT_PINS_LEVEL
+from coord.security.credentials import RELEASE_KEY_VARIABLE, Origin
+from coord.security.release_key import RELEASE_KEY_FILE
 
 if TYPE_CHECKING:
     from agentnode.releases.project import Project
@@ -49,24 +52,41 @@ class OwnRelease:
     paths: Collection[Path] = ()
     project: Project | None = None
     commit: str = ""  # of git; not part of the release
+    is_default: bool = False  # the user has not asked for it, so the cluster's level decides
 
     def named_in(self, config: WorkerConfig) -> WorkerConfig:
         """Return the settings of a worker that tells the cluster its release."""
-        labels = dict.fromkeys((RELEASE_LABEL, PINS_LABEL), self.archive.manifest.name)
+        names = [DEFAULT_PINS_LABEL] if self.is_default else [RELEASE_LABEL, PINS_LABEL]
+        labels = dict.fromkeys(names, self.archive.manifest.name)
         return replace(config, labels={**config.labels, **labels})
 
-    def with_keys(self) -> OwnRelease:
-        """Add the keys from the environment. Raises LoadError if there are none."""
-        if not (keys := release_keys()):
+    def has_pinned(self, claim: ClaimedTask) -> bool:
+        """Return whether a claim that names no other release is pinned to this one."""
+        is_too_early = self.is_default and claim.feature_level < DEFAULT_PINS_LEVEL
+        return not (is_too_early or claim.release_problem)
+
+    def with_keys(self, endpoints: Sequence[str], origin: Origin) -> OwnRelease:
+        """Add the keys for this cluster. Raises LoadError if there are none."""
+        if not (keys := find_keys(endpoints, origin, create=True)):
             raise LoadError(
-                f"pinning releases needs a secret in {RELEASE_KEY_VARIABLE}. Create one with"
-                " `openssl rand -hex 32`, and give it to all workers of this application"
+                "pinning runs to their code needs a secret that all workers of this application"
+                f" share. Set {RELEASE_KEY_VARIABLE} to the content of the file {RELEASE_KEY_FILE}"
+                " from `coord init`, or to one output of `openssl rand -hex 32`"
             )
         if len(keys[0]) < _MIN_KEY_CHARS:
             get_logger("agentnode.releases").warning(
                 f"{RELEASE_KEY_VARIABLE} is short enough to be guessed: use `openssl rand -hex 32`"
             )
         return replace(self, keys=keys)
+
+    def named_as_in(self, copy: str, original: str) -> OwnRelease:
+        """Return the release with the name that it would have if the folder `copy` were at
+        `original`. Workers that each have a temporary copy of a project then share one release."""
+        manifest = self.archive.manifest
+        if self.project is None or self.project.top != Path(copy):
+            return self
+        manifest = replace(manifest, origins={**manifest.origins, ".": original})
+        return replace(self, archive=replace(self.archive, manifest=manifest))
 
     def follow_paths(self) -> None:
         """Let this process replay pinned runs that began in another folder."""

@@ -9,10 +9,10 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from agentnode.base.identity import release_keys
 from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
 from agentnode.releases.archive import Archive, Manifest, UnusableError, unverified, verified
+from agentnode.releases.keys import find_keys
 from agentnode.releases.own import own_release
 from agentnode.releases.store import download
 from agentnode.releases.unpacking import unpack
@@ -61,11 +61,16 @@ class Fallbacks:
                 for one in await self._client.deployments.releases()
             ):
                 return Fallback("an operator has retired it")
-            stored, keys = await download(self._client, release), release_keys()
+            stored, keys = await download(self._client, release), self._keys()
             archive = verified(stored, release, keys) if keys else unverified(stored, release)
             return self._compare(archive, is_verified=bool(keys))._replace(pinned=archive.manifest)
         except (UnusableError, PermissionDeniedError) as error:
             return Fallback(str(error))
+
+    def _keys(self) -> list[str]:
+        with suppress(LoadError):
+            return find_keys(self._client.endpoints, self._client._discovery.access.origin)
+        return []
 
     def _compare(self, archive: Archive, *, is_verified: bool) -> Fallback:
         """Compare a release with the local source and libraries."""

@@ -29,6 +29,7 @@ from agentnode.releases.turns import Turns
 from agentnode.runners.in_process import RegistryRunner, Runner
 from agentnode.runners.process_pool import Crash
 from agentnode.worker.lease_keeper_client import KeeperProcess
+from agentnode.worker.startup import retry_at_start
 from agentnode.worker.worker import Worker
 from coord.client import ClaimedTask, Client
 from coord.client.types import SparedTask
@@ -88,11 +89,14 @@ class ReleaseRunner:
     async def serving(self, worker: Worker) -> AsyncIterator[None]:
         """Store the release before the worker runs. Raises WorkerRefusedError and CoordError."""
         try:
-            await self._store.save()
+            await retry_at_start(self._client, self._store.save, worker._config, worker._stop)
         except CoordError as error:
             if is_worth_repeating(error):
                 raise
-            raise WorkerRefusedError(f"the worker could not store its release: {error}") from error
+            raise WorkerRefusedError(
+                f"the worker could not store its release: {error}. Give it the `worker` role, or"
+                " turn pinning off with --no-pin-releases"
+            ) from error
         self._log.info("release stored", release=self._own.archive.manifest.name)
         self._store.offer = worker._offer.add_types
         maintaining = asyncio.create_task(self._store.maintain())
@@ -118,7 +122,8 @@ class ReleaseRunner:
             outcome: Outcome = Unhandled(f"no handler has the name or alias {claim.type!r}", "-")
         else:
             if claim.handover is not None and not claim.release:
-                held.claim = claim._replace(is_bound=True)  # a reason for parking says so
+                # A reason for parking says so.
+                held.claim = claim._replace(is_bound=self._own.has_pinned(claim))
             outcome = await self._current.run(held, services)
         if not (isinstance(outcome, Unhandled) and outcome.rejected_by):
             return outcome

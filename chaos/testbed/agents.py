@@ -33,18 +33,20 @@ WORKFLOW_QUEUE = "chaos-workflows"
 LEASE_MS = 1_500
 SCRIPT_LEASE_MS = 4_000  # a lease that a busy machine lets expire would cause an overlap
 SCRIPT = 'task=$(cat) && sleep 0.1 && printf "%s" "$task"'
+# These handlers are installed with the harness, so a release would copy the working directory.
+_RUN = "run", "--no-pin-releases"
 # What agents serve, by the name of the workload: a queue, how its tasks are run, and the last
 # arguments, which override the usual options.
 SERVICES = {
     "agents": (QUEUE, ["exec"], ["--", shutil.which("sh") or "/bin/sh", "-c", SCRIPT]),
-    "journal": (JOURNAL_QUEUE, ["run", "chaos.handlers.journal:registry"], []),
-    "transfers": (TRANSFER_QUEUE, ["run", "chaos.handlers.transfers:agent"], []),
+    "journal": (JOURNAL_QUEUE, [*_RUN, "chaos.handlers.journal:registry"], []),
+    "transfers": (TRANSFER_QUEUE, [*_RUN, "chaos.handlers.transfers:agent"], []),
     "scripts": (
         SCRIPT_QUEUE,
-        ["run", "chaos.handlers.scripts:agent"],
+        [*_RUN, "chaos.handlers.scripts:agent"],
         ["--slots", "8", "--lease-ttl-ms", str(SCRIPT_LEASE_MS), "--drain-timeout-ms", "0"],
     ),
-    "workflows": (WORKFLOW_QUEUE, ["run", "chaos.handlers.workflows:agent"], []),
+    "workflows": (WORKFLOW_QUEUE, [*_RUN, "chaos.handlers.workflows:agent"], []),
 }
 
 

@@ -352,3 +352,5 @@ SPARING_LEVEL: Final = 15
 """New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""
 FOLLOW_CODE_LEVEL: Final = 15
 """Schedules, rates and budgets follow what the connected workers declare."""
+DEFAULT_PINS_LEVEL: Final = 15
+"""Workers pin releases by default, and a run that began unpinned stays unpinned."""

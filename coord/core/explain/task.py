@@ -39,6 +39,7 @@ from coord.core.explain.relatives import Relatives, held_by_ancestors, relatives
 from coord.core.explain.requests import awaited_agents
 from coord.core.journal.approvals import approval_in
 from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, PARKED, Blocker, no_workers
+from coord.core.scheduling.default_pins import PINS_LABEL
 from coord.core.scheduling.versions import version_in
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
@@ -59,7 +60,6 @@ from coord.core.tasks.queues.ranks import rank_of
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import blocks_key, is_ordered
 from coord.core.tasks.records import GivenBack, Task, serial_of, task_id_of
-from coord.core.tasks.releases import PINS_LABEL
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.tables import TaskTables
 
@@ -272,7 +272,8 @@ def _release(state: State, task: Task, workers: list[int]) -> tuple[list[tuple[s
     is_unserved = workers and not any(releases.of_session(one, PINS_LABEL) for one in workers)
     needs, lead = "", NO_LEAD
     if is_unserved and not task.finished:
-        needs, lead = ", so it needs a worker with --pin-releases", Lead(remedy="PIN_RELEASES")
+        needs = ", so it needs a worker with --pin-releases (the default of agentnode run)"
+        lead = Lead(remedy="PIN_RELEASES")
     if task.pin.target:
         return [
             ("RELEASE", f"{said}, and moves to {task.pin.target} if it fits there{needs}")

@@ -36,7 +36,7 @@ from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
 from coord.core.tasks.declared.catching_up import catch_up
 from coord.core.tasks.declared.conflicts import refuse_other_application
-from coord.core.tasks.declared.records import Catalog, TaskType, size_of_code, size_of_types
+from coord.core.tasks.declared.records import Catalog, CatalogKey, TaskType, size_of_code, size_of_types
 from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerKey, precedence
 from coord.core.tasks.declared.validation import check_type
 from coord.core.tasks.records import task_id_of
@@ -165,10 +165,14 @@ def _declare(
     _touch(ctx, tables, catalog)
     if catalog.workers == 1:
         _follow(ctx, tables, catalog)
-        for one in list(declared.ranked[queue]):
-            if not one.workers and _supersedes(ctx, tables, catalog, one):
-                declared.remove(one)
+        _remove_superseded(ctx, tables, catalog)
     return TypesDeclared(declared=True, earlier_task_ids=earlier)
+
+
+def _remove_superseded(ctx: Context, tables: TypeTables, catalog: Catalog) -> None:
+    for one in list(tables.declared.ranked[catalog.key[:2]]):
+        if not one.workers and _supersedes(ctx, tables, catalog, one):
+            tables.declared.remove(one)
 
 
 def _refuse_conflict(
