@@ -9,7 +9,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Literal, Protocol, TypeVar
 
 from agentnode.base.declarations import Declaration
@@ -23,6 +23,7 @@ from agentnode.handler.workflow_input import Input, Part, Payload, composed
 from agentnode.ownership.owners import Owners, StoredName
 from agentnode.replay.journal.inputs.capture import Redact
 from agentnode.replay.journal.source import source_mark
+from agentnode.replay.strict.application import Application, exact_in
 from coord.client import AppVersion, Client, Delivery, TaskSpec
 from coord.client.serializer.annotations import annotation_of, signature_of
 from coord.client.serializer.dropping import dropped_fields, without_dropped
@@ -50,10 +51,12 @@ class CallForm(Protocol):
         """Return the arguments by position and by name. Raises ValueError when the payload does not
         fit."""
 
-    def result(self, value: object) -> bytes:
+    def result(self, value: object, is_spared: bool) -> bytes:
         """Return a result as it travels. Raises an exception that says why if it cannot."""
 
-    def restarted(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Payload:
+    def restarted(
+        self, args: Sequence[object], kwargs: Mapping[str, object], is_spared: bool
+    ) -> Payload:
         """Return the arguments of `ctx.restart` as `arguments` takes them. Raises TypeError or
         ValueError if the function does not take them."""
 
@@ -128,10 +131,11 @@ class Handler:
                 f"the payload is not valid for handler {self.name!r}: {error}"
             ) from None
 
-    def encode(self, value: object) -> bytes:
+    def encode(self, value: object, is_spared: bool) -> bytes:
         """Return a result in the form in which it is stored. Raises PermanentError when it is not
         JSON, does not match its annotation, or is too large."""
-        return encode(value, f"handler {self.name!r}", self.form.result)
+        write = partial(self.form.result, is_spared=is_spared)
+        return encode(value, f"handler {self.name!r}", write)
 
     def check(self) -> None:
         """Resolve the annotations now. Raises LoadError when that fails."""
@@ -162,13 +166,16 @@ class RegistryForm:
         assert isinstance(data, bytes)
         return (self._type.read(data), context)[: self._parameters], {}
 
-    def result(self, value: object) -> bytes:
+    def result(self, value: object, is_spared: bool) -> bytes:
         return to_bytes(value) if isinstance(value, bytes) else self._result_type.write(value)
 
-    def restarted(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Payload:
+    def restarted(
+        self, args: Sequence[object], kwargs: Mapping[str, object], is_spared: bool
+    ) -> Payload:
         if kwargs or len(args) > min(1, self._parameters):
             raise TypeError("a registry's handler takes only its payload")
-        data = self._type.write(args[0]) if args else b""
+        exact = None if is_spared else exact_in(Application(self._function).package)
+        data = self._type.write(args[0], exact=exact) if args else b""
         self._type.read(data)
         return Payload(without_dropped(self._type, data), 0)
 

@@ -221,13 +221,14 @@ def _outcome_of(error: BaseException, handler: Handler, run: Run) -> Outcome:
         return Unhandled(bounded(str(error)))
     members = list(members_of(error))
     if type(members[0]) is TaskRestarting and len(members) == 1:
-        return _restarted(members[0], handler, run.held)
+        return _restarted(members[0], handler, run)
     return from_exception(error, handler.permanent)
 
 
-def _restarted(request: TaskRestarting, handler: Handler, held: HeldTask) -> Outcome:
+def _restarted(request: TaskRestarting, handler: Handler, run: Run) -> Outcome:
+    held = run.held
     try:
-        state = handler.form.restarted(request.by_position, request.by_name)
+        state = handler.form.restarted(request.by_position, request.by_name, run.is_spared)
     except Exception as error:
         text = f"ctx.restart takes the arguments of {handler.name!r}: {text_of(error)}"
         return Failed(bounded(text), retryable=False)
@@ -355,7 +356,8 @@ def _done(handler: Handler, context: BaseContext, result: object) -> Done:
     try:
         context._held.check_cut_short()
         value, commit = context.committed(result)
-        return Done(handler.encode(value), commit, context.prerequisites, locks)
+        data = handler.encode(value, context._run.is_spared)
+        return Done(data, commit, context.prerequisites, locks)
     except BaseException:
         give_up_locks(locks)
         raise

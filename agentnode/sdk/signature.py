@@ -14,13 +14,14 @@ import contextlib
 import json
 import typing
 from collections.abc import Callable, Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from inspect import Parameter
 from typing import Any, Final
 
 from agentnode.base.outcome import text_of
 from agentnode.base.values import UNUSABLE, ValueType
 from agentnode.handler.context import AsyncTaskContext, BaseContext, TaskContext
+from agentnode.handler.parenthood import is_caller_spared
 from agentnode.handler.registry import Arguments, is_async
 from agentnode.handler.results import Results, value_type
 from agentnode.handler.workflow_input import (
@@ -35,9 +36,11 @@ from agentnode.handler.workflow_input import (
     composed,
     fetched,
 )
+from agentnode.replay.strict.application import Application, exact_in
 from agentnode.sdk.payloads import PayloadReader
 from coord.client import PayloadForm
 from coord.client.serializer.annotations import annotation_of, signature_of
+from coord.client.serializer.shapes import Exact
 from coord.workflow.arguments import joined
 
 _CONTEXTS: Final = ("Context", TaskContext.__name__, AsyncTaskContext.__name__)
@@ -99,13 +102,17 @@ class TaskSignature:
             raise TypeError(
                 "bytes must be the only argument: send a string, or a reference to the bytes"
             )
-        data = self._written(name, kind.write, value)
+        exact = None if is_caller_spared() else self._exact
+        data = self._written(name, partial(kind.write, exact=exact), value)
         self._written(name, kind.receive, data)
         return json.loads(data)
 
     def payload(self, given: Mapping[str, Any]) -> bytes:
         """Return the payload with these arguments. Raises TypeError for values that are not JSON,
         that the function would refuse, or that would not arrive equal."""
+        return self._payload(given, None if is_caller_spared() else self._exact)
+
+    def _payload(self, given: Mapping[str, Any], exact: Exact | None) -> bytes:
         if not self._parameters:
             return b""
         try:
@@ -114,12 +121,12 @@ class TaskSignature:
             raise TypeError(f"the arguments cannot be sent: {text_of(error)}") from None
         if self._single is not None:
             name = self._single.name
-            return self._written(name, self._types[name].write, given[name])
+            return self._written(name, partial(self._types[name].write, exact=exact), given[name])
         payload = joined(
             [
-                (name, self._written(name, self._types[name].write_json, given[name]))
-                for name in given
-                if given[name] is not None or name not in self.omitted_if_none
+                (name, self._written(name, partial(self._types[name].write_json, exact=exact), one))
+                for name, one in given.items()
+                if one is not None or name not in self.omitted_if_none
             ]
         )
         try:
@@ -238,15 +245,18 @@ class TaskSignature:
             return Parameter.empty
         return self._types[name].receive(value or b"")
 
-    def result(self, value: object) -> bytes:
+    def result(self, value: object, is_spared: bool) -> bytes:
         if isinstance(value, bytes) and not self.result_type.is_raw:
             raise TypeError("a function that returns bytes must be annotated with `-> bytes`")
-        return self.result_type.write(value, complete=True)
+        return self.result_type.write(value, complete=True, exact=None if is_spared else self._exact)
 
-    def restarted(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Payload:
-        state = Payload(self.payload(self.given(args, kwargs)), self.payload_form)
+    def restarted(
+        self, args: Sequence[object], kwargs: Mapping[str, object], is_spared: bool
+    ) -> Payload:
+        exact, form = None if is_spared else self._exact, self.payload_form
+        state = Payload(self._payload(self.given(args, kwargs), exact), form)
         if self.dropped(state):  # a dict in place of a model has keys that the model ignores
-            return Payload(self.rewritten(state.data, self.payload_form), self.payload_form)
+            return Payload(self._payload(self.given_in(state.data, form), exact), form)
         return state
 
     def dropped(self, state: Payload) -> list[str]:
@@ -271,6 +281,10 @@ class TaskSignature:
         """The type of what the function returns for all items of a map."""
         kind: Any = Results
         return ValueType(kind[self.result_type.annotation])
+
+    @cached_property
+    def _exact(self) -> Exact:
+        return exact_in(Application(self._function).package)
 
     @cached_property
     def _types(self) -> Mapping[str, ValueType]:

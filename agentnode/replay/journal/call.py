@@ -42,6 +42,7 @@ from agentnode.replay.journal.outcomes import (
 )
 from coord.client.serializer.annotations import signature_of
 from coord.client.serializer.plain import plain_json
+from coord.client.serializer.shapes import Exact
 
 MAX_KEY_BYTES: Final = 1_024
 CHILD: Final = "child "  # begins the name of the step that identifies a child
@@ -114,12 +115,12 @@ class Call(NamedTuple):
         """Return an outcome as it is stored. Raises PermanentError if it cannot be stored."""
         return encode_outcome(value, self.returns, self.identity)
 
-    def round_trip(self, value: object) -> tuple[bytes, Any]:
+    def round_trip(self, value: object, exact: Exact | None = None) -> tuple[bytes, Any]:
         """Return an outcome as it is stored, and as every run will see it, or `MISMATCH`."""
         kind = type(value)
         if kind in _UNCHANGED and (self.returns is Any or self.returns is kind):
             return encode(value, repr(self.identity), plain_json), value
-        return round_trip(self, value)
+        return round_trip(self, value, exact)
 
     def decode(self, data: bytes) -> Any:
         """Return a stored outcome as the declared type. Raises PermanentError if it does not

@@ -10,7 +10,6 @@ change it, FINGERPRINT identifies the annotation that must not read it."""
 from __future__ import annotations
 
 import functools
-import itertools
 import json
 import operator
 import re
@@ -32,6 +31,7 @@ from coord.client.serializer.annotations import annotation_of, written_annotatio
 from coord.client.serializer.doubts import doubt
 from coord.client.serializer.dropping import dropped_fields, renamed_fields, without_dropped
 from coord.client.serializer.plain import to_json
+from coord.client.serializer.shapes import Exact, first_change
 from coord.client.serializer.typed import ValidationError, write_unchecked
 
 MISMATCH: Final = object()
@@ -65,7 +65,7 @@ class _Call(Protocol):
     def returns(self) -> Any: ...
 
 
-def round_trip(call: _Call, value: object) -> tuple[bytes, Any]:
+def round_trip(call: _Call, value: object, exact: Exact | None = None) -> tuple[bytes, Any]:
     """Return an outcome as it is stored, and as every run will see it, which may be `MISMATCH`.
     Raises PermanentError if it cannot be stored."""
     if call.returns is _NO_SCHEMA:
@@ -75,7 +75,7 @@ def round_trip(call: _Call, value: object) -> tuple[bytes, Any]:
     if isinstance(value, bytes):
         data = encode_outcome(value, returns, name)
     else:
-        data = encode(value, repr(name), functools.partial(_write_or_keep, returns))
+        data = encode(value, repr(name), functools.partial(_write_or_keep, returns, exact))
     try:
         seen = decode_outcome(data, returns, name)
     except PermanentError:
@@ -99,7 +99,7 @@ def exact_round_trip(call: _Call, value: Any) -> tuple[bytes, Any]:
     value = [*value] if hasattr(value, "__next__") else value
     data = encode_outcome(value, Any, call.identity)
     seen = stored(data)
-    if _is_equal(seen, value) or (changed := _first_change(value, seen)) is None:
+    if _is_equal(seen, value) or (changed := first_change(value, seen)) is None:
         return data, seen
     problem = (
         f"it has none, so a {changed} in it would not come back equal. Annotate the return type;"
@@ -110,19 +110,6 @@ def exact_round_trip(call: _Call, value: Any) -> tuple[bytes, Any]:
     )
     about = to_json([problem, _value_type(Any).fingerprint])
     return b'{"$mismatch":%b,"value":%b}' % (about, data), MISMATCH
-
-
-def _first_change(value: Any, seen: Any) -> str | None:
-    """Describe the first part of a value that is not equal after a round trip."""
-    if isinstance(value, list | tuple) and type(seen) is list and not hasattr(value, "_fields"):
-        pairs = zip(value, seen, strict=False)
-    elif isinstance(value, Mapping) and type(seen) is dict:
-        if (key := next((one for one in value if one not in seen), seen)) is not seen:
-            return f"key of type {type(key).__name__}"
-        pairs = zip(value.values(), seen.values(), strict=False)
-    else:
-        return None if _is_equal(seen, value) else f"value of type {type(value).__name__}"
-    return next(filter(None, itertools.starmap(_first_change, pairs)), None)
 
 
 def _is_equal(one: object, other: object) -> bool:
@@ -147,14 +134,14 @@ def _changes(value: object, seen: object) -> Iterator[str]:
             yield from _changes(one, other)
 
 
-def _write_or_keep(returns: Any, value: Any) -> bytes:
+def _write_or_keep(returns: Any, exact: Exact | None, value: Any) -> bytes:
     kind = _value_type(returns)
     if hasattr(value, "__next__"):
         value = [*value]  # an iterator may have to be written twice
     try:
         if returns is Any:
             return kind.write_json(value)
-        return kind.without_unset(value, kind.write(value, complete=True))
+        return kind.without_unset(value, kind.write(value, complete=True, exact=exact))
     except Exception as error:  # a user's validator or serializer may raise anything
         fingerprint = "" if isinstance(error, ValidationError) else kind.fingerprint
         about = to_json([text_of(error), fingerprint])

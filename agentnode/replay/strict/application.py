@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from agentnode.interpreter.functions import captured_by, cells_of, globals_of
 from agentnode.replay.strict.lists import RecentLists
+from coord.client.serializer.shapes import Exact
 
 OWN_PACKAGES: Final = ("agentnode", "coord")
 _STANDARD_LIBRARY: Final = sysconfig.get_path("stdlib")
@@ -31,6 +32,13 @@ def is_library(module: str, application: str) -> bool:
         return True
     file = getattr(sys.modules.get(module), "__file__", None) or ""
     return package != application and (file.startswith(_STANDARD_LIBRARY) or "-packages" in file)
+
+
+@lru_cache(256)
+def exact_in(application: str) -> Exact:
+    """Return how exactly the values of an application must arrive. The fields of a library's
+    classes are exempt, because the application cannot annotate them."""
+    return lambda kind: not is_library(str(kind.__module__), application)
 
 
 class Application:

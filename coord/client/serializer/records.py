@@ -35,7 +35,7 @@ class Field(NamedTuple):
 
 class Record(Shape):
     """A model or a dataclass, or a typed dict if `cls` is dict. `extra` is what the reader does
-    with unknown keys: "ignore", "allow" or "forbid"."""
+    with unknown keys: "ignore", "allow" or "forbid". `declared` is the class in the annotation."""
 
     def __init__(
         self, validate: Callable[[Any], Any], cls: type, fields: Sequence[Field], extra: str
@@ -43,6 +43,7 @@ class Record(Shape):
         super().__init__(validate)
         self.cls, self._fields, self._extra = origin(cls), fields, extra
         self._validates = hasattr(cls, "__pydantic_validator__")
+        self.declared = self.cls
 
     def holds(self, value: object) -> bool:
         return super().holds(value) if self.cls is dict else isinstance(value, self.cls)
@@ -52,6 +53,8 @@ class Record(Shape):
         return [one for one in found if one[2] is not MISSING]
 
     def _check(self, sent: Any, got: Any, mode: Mode) -> None:
+        if mode.exact is not None and not mode.exact(self.declared):
+            mode = mode._replace(exact=None)
         if self.cls is dict:
             if isinstance(got, Mapping):
                 self._check_typed_dict(sent, got, mode)
@@ -66,7 +69,7 @@ class Record(Shape):
         if type(sent) is not type(got):
             _check_class(sent, got)
         if self._validates and not mode.validated:
-            mode = Mode(validated=True, rewritten=mode.rewritten)
+            mode = Mode(validated=True, rewritten=mode.rewritten, exact=mode.exact)
         self._check_fields(sent, got, mode)
         if self._extra == "allow":
             extra = [getattr(one, "__pydantic_extra__", None) or {} for one in (sent, got)]

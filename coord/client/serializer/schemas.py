@@ -14,7 +14,7 @@ from pydantic_core import SchemaValidator
 
 from coord.client.serializer.binary import Binary
 from coord.client.serializer.plain import is_response_class
-from coord.client.serializer.records import Field, NamedItems, Record, Root
+from coord.client.serializer.records import Field, NamedItems, Record, Root, origin
 from coord.client.serializer.responses import Named, Parsed, Request, type_arguments
 from coord.client.serializer.shapes import (
     ANYTHING,
@@ -151,9 +151,11 @@ class Shapes:
                 return Named(validate, cls, fields, self._by_class)
             if type_arguments(cls):
                 return Parsed(validate, cls, fields, extra)
-        if cls is dict and schema.get("cls", dict).__module__.startswith(_CLIENTS):
-            return Request(validate, cls, fields, extra)
-        return Record(validate, cls, fields, extra)
+        declared = schema.get("cls", dict)
+        is_request = cls is dict and declared.__module__.startswith(_CLIENTS)
+        record = (Request if is_request else Record)(validate, cls, fields, extra)
+        record.declared = origin(declared)
+        return record
 
     def _validator(self, schema: Schema) -> _Validate:
         """Return a strict validator, which is built on first use: most are never needed."""

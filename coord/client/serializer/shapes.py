@@ -11,7 +11,7 @@ import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
 from datetime import datetime
 from enum import Enum
-from itertools import chain, repeat
+from itertools import chain, repeat, starmap
 from typing import Any, Final, NamedTuple
 
 import pydantic_core
@@ -24,6 +24,10 @@ CHANGED: Final = (
 )
 MISSING: Final = object()
 
+Exact = Callable[[type], bool]
+"""Asks that the parts without an annotation arrive equal too, and not merely in their JSON form.
+The function returns False for the classes whose fields are exempt."""
+
 
 class Mode(NamedTuple):
     """How strictly two values are compared."""
@@ -31,6 +35,7 @@ class Mode(NamedTuple):
     validated: bool = False  # inside a model instance, whose validators have already run
     converted: bool = False  # the reader's validators run for the first time, and may change it
     rewritten: bool = False  # the value was written before, which has exhausted its iterators
+    exact: Exact | None = None
 
 
 class Shape:
@@ -97,10 +102,10 @@ class Anything(Shape):
     """The shape of a part without an annotation, which arrives in its JSON form."""
 
     def check(self, sent: Any, got: Any, mode: Mode) -> None:
-        if mode.converted or _equal(sent, got):
+        if (mode.converted and mode.exact is None) or _equal(sent, got):
             return
         if _has_iterator(sent):
-            if mode.rewritten:
+            if (mode.rewritten or mode.exact is not None) and not mode.converted:
                 raise FieldError("holds an iterator, which can be read only once: pass a list")
             return
         nan: Any = "null" if mode.validated else "constants"  # a model writes NaN as null
@@ -108,8 +113,11 @@ class Anything(Shape):
             form = pydantic_core.from_json(pydantic_core.to_json(sent, inf_nan_mode=nan))
         except ValueError:
             form = MISSING
-        if form != got:
-            raise FieldError(CHANGED)
+        if not _equal(form, got):
+            if not mode.converted:
+                raise FieldError(CHANGED)
+        elif mode.exact is not None and (changed := first_change(sent, got)):
+            raise _unannotated(changed)
 
     def exact(self, value: Any) -> Any:
         return self._exact(value)
@@ -182,6 +190,9 @@ class Entries(Shape):
             for (key, one), other in zip(sent.items(), keys, strict=True):
                 if self._keys is not ANYTHING:
                     within(key, self._keys.check, key, other, mode)
+                elif mode.exact is not None and type(other) is str and key not in got:
+                    if not isinstance(key, str):  # a validator may rename keys
+                        raise _unannotated(f"key of type {type(key).__name__}")
                 within(key, self._values.check, one, got[other], mode)
         elif not mode.converted:
             raise FieldError("would arrive with other keys: use keys that differ as JSON strings")
@@ -286,6 +297,27 @@ class Choice(Shape):
 
     def parts(self, value: Any) -> Iterable[tuple[object, Shape, Any]]:
         return [(MISSING, one, value) for one in self.members if one.holds(value)]
+
+
+def first_change(value: Any, seen: Any) -> str | None:
+    """Describe the first part of a value that differs in its JSON form, which is `seen`. A tuple
+    may become a list."""
+    if isinstance(value, list | tuple) and type(seen) is list and not hasattr(value, "_fields"):
+        pairs = zip(value, seen, strict=False)
+    elif isinstance(value, Mapping) and type(seen) is dict:
+        if (key := next((one for one in value if one not in seen), seen)) is not seen:
+            return f"key of type {type(key).__name__}"
+        pairs = zip(value.values(), seen.values(), strict=False)
+    else:
+        return None if _equal(seen, value) else f"value of type {type(value).__name__}"
+    return next(filter(None, starmap(first_change, pairs)), None)
+
+
+def _unannotated(changed: str) -> FieldError:
+    return FieldError(
+        f"would arrive changed, because no annotation covers a {changed}: name that type in the"
+        " annotation, as in `dict[int, Decimal]` or a model, or convert it to plain JSON"
+    )
 
 
 def _describes(shape: Shape, value: object) -> bool:

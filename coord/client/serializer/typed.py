@@ -47,7 +47,7 @@ from coord.client.serializer.readers import (
 from coord.client.serializer.records import Record, origin
 from coord.client.serializer.responses import CLASS, named_form
 from coord.client.serializer.schemas import Shapes
-from coord.client.serializer.shapes import MISSING, Choice, Mode, Shape, Wrapper
+from coord.client.serializer.shapes import ANYTHING, MISSING, Choice, Exact, Mode, Shape, Wrapper
 
 UNUSABLE: Final = (NameError, TypeError, pydantic.errors.PydanticUserError)
 """What an annotation raises that cannot be resolved, or that pydantic does not support."""
@@ -155,23 +155,23 @@ class ValueType:
         """Raise one of `UNUSABLE` if the annotation cannot be used."""
         _ = self.is_raw or self._compiled
 
-    def write(self, value: object, *, complete: bool = False) -> bytes:
+    def write(self, value: object, *, complete: bool = False, exact: Exact | None = None) -> bytes:
         """Return the data that `read` turns into this value. Raises a ValueError or TypeError that
         names the field and the remedy if there is none.
 
         `complete` adds the defaults that the reader would generate, as when a dict stands for a
         model, so that every read gives the same value."""
         if not self.is_raw:
-            data = self.write_json(value)
+            data = self.write_json(value, exact=exact)
             may_lack = complete and type(value) not in _SCALARS and self._compiled.has_factories
             return self._completed(data) if may_lack else data
         if not isinstance(value, bytes):
             raise TypeError(f"bytes are expected, not {type(value).__name__}")
         return memoryview(value).tobytes()  # of a subclass, too, only the bytes
 
-    def write_json(self, value: object) -> bytes:
+    def write_json(self, value: object, *, exact: Exact | None = None) -> bytes:
         """Do the same as `write`, but write bytes as JSON too."""
-        data = self._json_of(value)
+        data = self._json_of(value, exact)
         if type(value) not in _SCALARS and _MASK_JSON in data and has_secret(value):
             _warn_of_mask(type(value).__name__)
         return data
@@ -185,29 +185,35 @@ class ValueType:
                 return data if shorter == data else self._verified(value, shorter, _AGAIN)
             if self._compiled.has_marked_forms:  # a union may take the response for a typed dict
                 with suppress(ValueError, TypeError):
-                    marked = self._exact(value, self._compiled.marked_shape)
+                    marked = self._exact(value, self._compiled.marked_shape, _AGAIN)
                     return self._completed(marked) if self.has_factories else marked
         return data
 
-    def _json_of(self, value: object) -> bytes:
+    def _json_of(self, value: object, exact: Exact | None) -> bytes:
         annotation = self.annotation
-        if annotation is Any or (type(value) is annotation and annotation in _SCALARS):
+        if type(value) in _SCALARS and (annotation is Any or type(value) is annotation):
             return plain_json(value)
         if isinstance(value, Iterator):
             value = [*value]
+        first = _FIRST if exact is None else Mode(exact=exact)
+        if annotation is Any:
+            data = plain_json(value)
+            if exact is not None:
+                ANYTHING.check(value, json.loads(data), first)
+            return data
         if self._compiled.has_iterables:
             with suppress(RecursionError):  # which is reported below
                 _fill_iterables(value)
         try:
-            return self._verified(value, to_json(value), _FIRST)
+            return self._verified(value, to_json(value), first)
         except ValueError, TypeError:
-            pass
+            again = first._replace(rewritten=True)
         try:
-            return self._rewritten(value)
+            return self._rewritten(value, again)
         except ValueError, TypeError:
             if not self._compiled.has_marked_forms:
                 raise
-        return self._exact(value, self._compiled.marked_shape)
+        return self._exact(value, self._compiled.marked_shape, again)
 
     def _completed(self, data: bytes) -> bytes:
         token = generating.set(generated := Generated({}))
@@ -235,25 +241,25 @@ class ValueType:
             _refuse_guesses(self._compiled.shape, value)
         return value
 
-    def _rewritten(self, value: object) -> bytes:
+    def _rewritten(self, value: object, mode: Mode) -> bytes:
         compiled = self._compiled
         try:
-            return self._exact(value, compiled.shape)
+            return self._exact(value, compiled.shape, mode)
         except ValueError, TypeError:
             with suppress(ValueError, TypeError):
                 data = compiled.adapter.dump_json(
                     value, by_alias=True, round_trip=True, warnings=False
                 )
-                return self._verified(value, to_json(pydantic_core.from_json(data)), _AGAIN)
+                return self._verified(value, to_json(pydantic_core.from_json(data)), mode)
             if compiled.has_iterables:  # a response in place of a provider's message type
                 with suppress(ValueError, TypeError):
-                    return self._verified(value, _without_unset(value, to_json(value)), _AGAIN)
+                    return self._verified(value, _without_unset(value, to_json(value)), mode)
             raise
 
-    def _exact(self, value: object, shape: Shape) -> bytes:
+    def _exact(self, value: object, shape: Shape, mode: Mode) -> bytes:
         try:
             data = plain_json(shape.exact(value))
-            shape.check(value, self.read_json(data), _AGAIN)
+            shape.check(value, self.read_json(data), mode)
         except RecursionError:
             raise FieldError("is circular or nested too deeply: flatten it") from None
         except ValidationError as error:

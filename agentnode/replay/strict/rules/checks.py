@@ -24,7 +24,7 @@ from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.outcomes import exact_round_trip, lost_fields
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.agent_objects import AgentObjects
-from agentnode.replay.strict.application import Application
+from agentnode.replay.strict.application import Application, exact_in
 from agentnode.replay.strict.attributes import Place, Places
 from agentnode.replay.strict.changes import Watch, described
 from agentnode.replay.strict.gate import Visit
@@ -93,9 +93,12 @@ class StrictChecks(Checks):
                 self.reject(self._varies)
 
     def round_trip(self, call: Call, value: object) -> tuple[bytes, Any]:
-        if call.returns is Any and type(value) not in _UNCHANGED and is_of_application(call):
+        if type(value) in _UNCHANGED or not is_of_application(call):
+            return call.round_trip(value)
+        if call.returns is Any:
             return exact_round_trip(call, value)
-        return call.round_trip(value)
+        exact = None if self._run.is_spared else exact_in(self._application.package)
+        return call.round_trip(value, exact)
 
     def unusable(self, call: Call, error: PermanentError) -> NoReturn:
         self.reject(str(error), self._site_of(call))
