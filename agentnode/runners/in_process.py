@@ -70,6 +70,7 @@ from agentnode.sdk.middleware.chain import blocking
 from coord.client import LockGrant
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.serializer.dropping import would_drop
+from coord.client.serializer.hints import is_declared
 
 _EXIT_FORKED = 70
 _BOUND = (
@@ -324,13 +325,18 @@ async def _input(handler: Handler, run: Run) -> Input:
 
 def _check_state(handler: Handler, run: Run, given: Input) -> None:
     """Raise PayloadMismatchError if the input was meant for another release, or if the handler
-    would lose a field of the state of a restart."""
+    would lose a field of the state of a restart, or of the arguments from a task function."""
     if run.held.claim.is_bound and run.held.claim.release_problem:
         run.rules.parking.note_change(_BOUND)
         raise PayloadMismatchError(_BOUND)
-    if run.history.restart is None or not isinstance(given, Payload):
+    if not isinstance(given, Payload):
         return
-    what = f"the stored state of {handler.name!r}"
+    if run.history.restart is not None:
+        what = f"the stored state of {handler.name!r}"
+    elif is_declared(given.data) and not run.is_spared:
+        what = f"the arguments of {handler.name!r}"
+    else:
+        return
     try:
         fields = handler.form.dropped(given)
     except Exception as error:  # a user's validator may raise anything

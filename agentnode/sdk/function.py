@@ -167,7 +167,7 @@ class TaskFunction(Generic[P, R]):
         try:
             given = self._signature.given(args, kwargs)
             _refuse_grants(given)
-            return spec_of(self._options, self._signature.payload(given), given)
+            return spec_of(self._options, self._signature.task_payload(given), given)
         except TypeError as error:
             raise TypeError(f"{self.name}: {error}") from None
 

@@ -15,6 +15,7 @@ from agentnode.sdk.run_specs import ARGUMENTS_LABEL, CONFLICT, digest_of
 from agentnode.sdk.signature import TaskSignature
 from coord.client import Client, NotFoundError, PayloadForm, PermissionDeniedError, TaskSpec
 from coord.client.serializer.earlier import Defaults, is_default
+from coord.client.serializer.hints import as_declared, is_declared
 from coord.client.serializer.plain import to_json
 from coord.client.transport.errors import DefiniteError
 from coord.common.pointers import MAX_INLINE_BYTES
@@ -58,8 +59,9 @@ async def _as_stored(
         return None
     payload, form = task.spec.payload, PayloadForm(task.spec.payload_form)
     with suppress(ValueError, TypeError):
-        is_same = payload != spec.payload and signature.rewritten(payload, form) == spec.payload
-        if is_same and not signature.dropped(Payload(payload, form)):
+        bare = signature.without_hints
+        is_same = bare(signature.rewritten(payload, form)) == bare(spec.payload)
+        if is_same and payload != spec.payload and not signature.dropped(Payload(payload, form)):
             labels = dict(spec.labels)
             if ARGUMENTS_LABEL in labels:
                 labels[ARGUMENTS_LABEL] = task.spec.labels.get(ARGUMENTS_LABEL, "")
@@ -68,7 +70,10 @@ async def _as_stored(
 
 
 def _guesses(signature: TaskSignature, spec: TaskSpec) -> Iterator[TaskSpec]:
-    """Yield the task without some of the arguments and fields that have their defaults."""
+    """Yield the task without its hints, and without some of the arguments and fields that have
+    their defaults."""
+    if (bare := signature.without_hints(spec.payload)) != spec.payload:
+        yield replace(spec, payload=bare)
     if signature.takes_bytes or not 0 < len(spec.payload) <= MAX_INLINE_BYTES:
         return
     defaults, form = Defaults(), signature.payload_form
@@ -80,7 +85,10 @@ def _guesses(signature: TaskSignature, spec: TaskSpec) -> Iterator[TaskSpec]:
             defaults.note(signature, data, one.name)
     required = [one.name for one in signature.parameters if one.default is one.empty]
     for _ in defaults.omissions():
-        yield _with_arguments(spec, data, (required or signature.names)[:1])
+        earlier = _with_arguments(spec, data, (required or signature.names)[:1])
+        if is_declared(spec.payload) and earlier.payload:
+            yield replace(earlier, payload=as_declared(earlier.payload))
+        yield earlier
 
 
 def _with_arguments(spec: TaskSpec, data: dict[str, Any], only: list[str]) -> TaskSpec:

@@ -12,6 +12,7 @@ import pydantic
 import pydantic_core
 
 from coord.client import TaskSpec
+from coord.client.serializer.hints import without_hints
 
 RETENTION_MS: Final = 14 * 86_400_000  # no shorter than the default for failed runs
 # A completed task may lose its payload, so this label keeps a digest of the arguments.
@@ -33,7 +34,8 @@ def digest_of(arguments: Mapping[str, Any], payload: bytes) -> str:
     try:
         data = _canonical(list(arguments.values())).encode()
     except TypeError, ValueError:
-        data = payload
+        is_raw = [isinstance(one, bytes) for one in arguments.values()] == [True]
+        data = payload if is_raw else without_hints(payload)
     return hashlib.sha256(data).hexdigest()[:24]
 
 

@@ -80,7 +80,8 @@ class ScheduleDeclaration:
         check_options("@agent.schedule", task or {}, f"schedule {name!r}: ")
 
         payload = target["input"] if task is None else task.payload
-        stored_name = self._registry._owners.add(replace(owner, settings=self._settings(payload)))
+        settings = self._settings(function._signature.without_hints(payload))
+        stored_name = self._registry._owners.add(replace(owner, settings=settings))
 
         async def put(client: Client) -> str:
             version, stored = self._registry.app_version, await stored_name(client)

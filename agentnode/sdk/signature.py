@@ -40,6 +40,7 @@ from agentnode.replay.strict.application import Application, exact_in
 from agentnode.sdk.payloads import PayloadReader
 from coord.client import PayloadForm
 from coord.client.serializer.annotations import annotation_of, signature_of
+from coord.client.serializer.hints import as_declared, without_hints
 from coord.client.serializer.shapes import Exact
 from coord.workflow.arguments import joined
 
@@ -112,6 +113,20 @@ class TaskSignature:
         that the function would refuse, or that would not arrive equal."""
         return self._payload(given, None if is_caller_spared() else self._exact)
 
+    def task_payload(self, given: Mapping[str, Any]) -> bytes:
+        """Do the same for a task, whose worker must not drop a field of these arguments."""
+        if is_caller_spared():
+            return self._payload(given, None)
+        payload = self._payload(given, self._exact)
+        # A dict in place of a model may have keys that even this signature ignores.
+        if self._has_records and not self._reader.dropped(payload, self.payload_form):
+            return as_declared(payload)
+        return payload
+
+    def without_hints(self, payload: bytes) -> bytes:
+        """Return a payload in the form in which it is compared with an earlier one."""
+        return payload if self.takes_bytes else without_hints(payload)
+
     def _payload(self, given: Mapping[str, Any], exact: Exact | None) -> bytes:
         if not self._parameters:
             return b""
@@ -138,9 +153,10 @@ class TaskSignature:
     def has_same_arguments(self, earlier: bytes, payload: bytes) -> bool:
         """Return whether a payload that an earlier signature wrote means what `payload` does now.
         It may lack parameters and fields that have a default."""
+        bare = self.without_hints
         for form in (PayloadForm.NAMED, PayloadForm.SINGLE):
             with contextlib.suppress(ValueError, TypeError):
-                if self.rewritten(earlier, form) == payload:
+                if bare(self.rewritten(earlier, form)) == bare(payload):
                     return True
         return False
 
@@ -281,6 +297,10 @@ class TaskSignature:
         """The type of what the function returns for all items of a map."""
         kind: Any = Results
         return ValueType(kind[self.result_type.annotation])
+
+    @cached_property
+    def _has_records(self) -> bool:
+        return any(kind.has_records for kind in self._types.values())
 
     @cached_property
     def _exact(self) -> Exact:

@@ -34,11 +34,12 @@ _Validate: TypeAlias = Callable[[Any], Any]
 VIEW: Final = "coord_view"
 """A key in the metadata of a schema: the function by which a class without `==` is compared."""
 
+RECORDS: Final = frozenset({"model", "dataclass", "typed-dict"})
+
 _ANY: Final = {"type": "any"}
 _PLAIN: Final = frozenset({"none", "bool", "int", "float", "str"})
 _LISTS: Final = frozenset({"list", "set", "frozenset", "deque", "generator"})
 _DICTS: Final = frozenset({"dict", "frozendict", "ordered-dict", "counter"})
-_RECORDS: Final = frozenset({"model", "dataclass", "typed-dict"})
 _CLIENTS: Final = ("openai.", "anthropic.")
 _TEXT_CONVERSIONS: Final = ("strip_whitespace", "to_lower", "to_upper")
 # Schemas that only wrap another one, and the key of that one.
@@ -94,7 +95,7 @@ class Shapes:
             return Nullable(self._shape(schema["schema"]))
         if kind in {"union", "tagged-union"}:
             return Choice(validate, [self._shape(one) for one in _members(schema)])
-        if kind in _RECORDS:
+        if kind in RECORDS:
             return self._record(schema, validate)
         if kind == "bytes" and self._by_class is not None:
             return Binary(validate)

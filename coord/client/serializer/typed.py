@@ -46,7 +46,7 @@ from coord.client.serializer.readers import (
 )
 from coord.client.serializer.records import Record, origin
 from coord.client.serializer.responses import CLASS, named_form
-from coord.client.serializer.schemas import Shapes
+from coord.client.serializer.schemas import RECORDS, Shapes
 from coord.client.serializer.shapes import ANYTHING, MISSING, Choice, Exact, Mode, Shape, Wrapper
 
 UNUSABLE: Final = (NameError, TypeError, pydantic.errors.PydanticUserError)
@@ -87,6 +87,10 @@ class _Compiled:
     @cached_property
     def has_factories(self) -> bool:
         return any(map(has_factory, nodes_of(self._schema)))
+
+    @cached_property
+    def has_records(self) -> bool:
+        return any(one.get("type") in RECORDS for one in nodes_of(self._schema))
 
     @cached_property
     def fingerprint(self) -> str:
@@ -145,6 +149,11 @@ class ValueType:
     def has_factories(self) -> bool:
         """True if reading may generate a default."""
         return not self.is_raw and self._compiled.has_factories
+
+    @property
+    def has_records(self) -> bool:
+        """True if the annotation has a model, a dataclass or a typed dict."""
+        return not self.is_raw and self._compiled.has_records
 
     @property
     def fingerprint(self) -> str:
