@@ -13,6 +13,7 @@ from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.replay.execution.run import Run
 from coord.client.primitives.observers import on_grant
 from coord.client.serializer.doubts import on_doubt
+from coord.client.serializer.unset import ignores_unset
 
 current_handler: ContextVar[AsyncTaskContext | TaskContext | None] = ContextVar(
     "context", default=None
@@ -36,6 +37,7 @@ def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
     on_doubt.set(
         None if context._run.has_legacy_journal else partial(_stop_for_doubt, context._run)
     )
+    ignores_unset.set(context._run.is_spared)
     if not has_run_handlers.is_set():
         has_run_handlers.set()
 

@@ -177,7 +177,7 @@ class RegistryForm:
         exact = None if is_spared else exact_in(Application(self._function).package)
         data = self._type.write(args[0], exact=exact) if args else b""
         self._type.read(data)
-        return Payload(without_dropped(self._type, data), 0)
+        return Payload(without_dropped(self._type, data, exact), 0)
 
     def dropped(self, state: Payload) -> list[str]:
         return dropped_fields(self._type, state.data)

@@ -70,7 +70,7 @@ from agentnode.sdk.middleware.chain import blocking
 from coord.client import LockGrant
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.serializer.dropping import would_drop
-from coord.client.serializer.hints import is_declared
+from coord.common.json_hints import is_declared
 
 _EXIT_FORKED = 70
 _BOUND = (

@@ -17,6 +17,7 @@ from agentnode.handler.registry import Arguments
 from coord.client import PayloadForm
 from coord.client.serializer.dropping import dropped_fields
 from coord.client.serializer.plain import is_record, to_json
+from coord.client.serializer.unset import restore_unset
 
 
 class PayloadReader:
@@ -78,6 +79,7 @@ class PayloadReader:
 
     def _by_name(self, payload: bytes) -> Arguments:
         arguments: Arguments = self._named_type.read(payload or b"{}")
+        restore_unset(arguments[1], payload)
         return arguments
 
     def _single(self, payload: bytes) -> Arguments:

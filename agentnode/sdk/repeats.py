@@ -15,8 +15,9 @@ from agentnode.sdk.run_specs import ARGUMENTS_LABEL, CONFLICT, digest_of
 from agentnode.sdk.signature import TaskSignature
 from coord.client import Client, NotFoundError, PayloadForm, PermissionDeniedError, TaskSpec
 from coord.client.serializer.earlier import Defaults, is_default
-from coord.client.serializer.hints import as_declared, is_declared
+from coord.common.json_hints import as_declared, is_declared
 from coord.client.serializer.plain import to_json
+from coord.client.serializer.unset import with_unset
 from coord.client.transport.errors import DefiniteError
 from coord.common.pointers import MAX_INLINE_BYTES
 
@@ -84,10 +85,13 @@ def _guesses(signature: TaskSignature, spec: TaskSpec) -> Iterator[TaskSpec]:
         if is_default(given[one.name], one.default):
             defaults.note(signature, data, one.name)
     required = [one.name for one in signature.parameters if one.default is one.empty]
+    first = (required or signature.names)[:1]
     for _ in defaults.omissions():
-        earlier = _with_arguments(spec, data, (required or signature.names)[:1])
+        earlier = _with_arguments(spec, data, first)
         if is_declared(spec.payload) and earlier.payload:
-            yield replace(earlier, payload=as_declared(earlier.payload))
+            is_named = earlier.payload_form == PayloadForm.NAMED
+            hinted = with_unset(given if is_named else given[first[0]], earlier.payload)
+            yield replace(earlier, payload=as_declared(hinted))
         yield earlier
 
 

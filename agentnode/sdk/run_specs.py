@@ -12,7 +12,7 @@ import pydantic
 import pydantic_core
 
 from coord.client import TaskSpec
-from coord.client.serializer.hints import without_hints
+from coord.common.json_hints import without_hints
 
 RETENTION_MS: Final = 14 * 86_400_000  # no shorter than the default for failed runs
 # A completed task may lose its payload, so this label keeps a digest of the arguments.

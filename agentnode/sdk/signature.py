@@ -40,7 +40,7 @@ from agentnode.replay.strict.application import Application, exact_in
 from agentnode.sdk.payloads import PayloadReader
 from coord.client import PayloadForm
 from coord.client.serializer.annotations import annotation_of, signature_of
-from coord.client.serializer.hints import as_declared, without_hints
+from coord.common.json_hints import as_declared, without_hints
 from coord.client.serializer.shapes import Exact
 from coord.workflow.arguments import joined
 

@@ -6,9 +6,10 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Iterable, Sequence
-from typing import NoReturn, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 from coord.common import exact_json
+from coord.common.json_hints import UNSET, hints_to_keys, keys_to_hints
 
 T = TypeVar("T")
 
@@ -51,15 +52,21 @@ def field_of(data: bytes, name: str) -> bytes | None:
     """Return a field of a JSON object; None if there is none. Unless a field has exactly this name,
     its dots lead into nested objects, and its numbers into lists."""
     try:
-        value = json.loads(data, parse_float=exact_json.Number)
-        while not (isinstance(value, dict) and name in value):
-            step, dot, name = name.partition(".")
-            value = value[int(step) if isinstance(value, list) and step.isdigit() else step]
+        value = json.loads(hints_to_keys(data), parse_float=exact_json.Number)
+        while not (isinstance(value, dict) and (name in value or name + UNSET in value)):
+            step, dot, rest = name.partition(".")
             if not dot:
-                return exact_json.dumps(value).encode()
-        return exact_json.dumps(value[name]).encode()
+                break
+            value, name = _member(value, step), rest
+        return keys_to_hints(exact_json.dumps(_member(value, name)).encode())
     except ValueError, LookupError, TypeError, RecursionError:
         return None
+
+
+def _member(value: Any, step: str) -> Any:
+    if isinstance(value, list) and step.isdigit():
+        return value[int(step)]
+    return value[step if step in value else step + UNSET]
 
 
 def input_members(data: bytes) -> bytes:

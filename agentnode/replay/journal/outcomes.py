@@ -83,7 +83,7 @@ def round_trip(call: _Call, value: object, exact: Exact | None = None) -> tuple[
     if returns is not Any:
         # A dict in place of a model may have extra keys, which would later pass for lost fields.
         is_exact = isinstance(value, bytes) or _is_equal(seen, value)
-        return data if is_exact else without_dropped(_value_type(returns), data), seen
+        return data if is_exact else without_dropped(_value_type(returns), data, exact), seen
     if seen != value and (change := next(_changes(value, seen), "")):
         warn_once_per_process(
             f"{call.span_name!r} has no return annotation, so {change}. Annotate its return type to"

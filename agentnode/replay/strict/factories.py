@@ -20,6 +20,7 @@ from agentnode.replay.execution.scope import current_step
 from agentnode.replay.journal.marks import SCALARS
 from agentnode.replay.strict.application import Application, is_library
 from coord.client.serializer.generated import EMPTY_FACTORIES
+from coord.client.serializer.unset import stored_fields
 
 _REMEMBERED: Final = 4_096  # values of one field
 _prepared: Final[WeakValueDictionary[int, object]] = WeakValueDictionary()  # handlers, by ID
@@ -88,7 +89,8 @@ def generated_fields(value: Any, package: str) -> Sequence[tuple[str, Factory]]:
     """Return the name and the factory of each such field."""
     kind: Any = type(value)
     if isinstance(value, pydantic.BaseModel):
-        return [one for one in _model_factories(kind) if one[0] not in value.model_fields_set]
+        unset = [one for one in _model_factories(kind) if one[0] not in value.model_fields_set]
+        return unset and [one for one in unset if one[0] not in stored_fields(value)]
     if not (factories := _factories_of(kind, package)):
         return ()
     made = (pair for pair in factories.items() if pair[1].has_made(getattr(value, pair[0], None)))

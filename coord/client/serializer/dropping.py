@@ -16,6 +16,7 @@ import pydantic_core
 
 from coord.client.serializer.readers import BRANCHES, Adapt
 from coord.client.serializer.schemas import converts
+from coord.client.serializer.shapes import Exact
 from coord.client.serializer.typed import ValueType
 
 _FIELDS: Final = ("model-fields", "dataclass-args", "typed-dict")
@@ -50,12 +51,12 @@ def renamed_fields(kind: ValueType, data: bytes) -> list[str]:
     return [name for name in names if name in renamed]
 
 
-def without_dropped(kind: ValueType, data: bytes) -> bytes:
+def without_dropped(kind: ValueType, data: bytes, exact: Exact | None = None) -> bytes:
     """Return new data without the keys that its own type ignores, which a dict in place of a model
     may have. They would later look like fields of an earlier version of the type."""
     with suppress(ValueError, TypeError):
         if dropped_fields(kind, data):
-            return kind.write(kind.read(data))
+            return kind.write(kind.read(data), exact=exact)
     return data
 
 

@@ -49,7 +49,7 @@ class Record(Shape):
         return super().holds(value) if self.cls is dict else isinstance(value, self.cls)
 
     def parts(self, value: Any) -> Iterable[tuple[object, Shape, Any]]:
-        found = [(one.name, one.shape, _field(value, one.name)) for one in self._fields]
+        found = [(one.name, one.shape, field_value(value, one.name)) for one in self._fields]
         return [one for one in found if one[2] is not MISSING]
 
     def _check(self, sent: Any, got: Any, mode: Mode) -> None:
@@ -77,7 +77,7 @@ class Record(Shape):
 
     def _check_fields(self, sent: Any, got: Any, mode: Mode) -> None:
         for name, shape, _, _, excluded, init in self._fields:
-            one, other = _field(sent, name), _field(got, name)
+            one, other = field_value(sent, name), field_value(got, name)
             if one is other or one is MISSING:
                 continue
             try:
@@ -93,7 +93,7 @@ class Record(Shape):
     def _check_mapping(self, sent: Mapping[Any, Any], got: Any, mode: Mode) -> None:
         """Compare a dict with the record that was made of it."""
         for field in self._fields:
-            other = _field(got, field.name)
+            other = field_value(got, field.name)
             if field.path[0] in sent:
                 if len(field.path) == 1 and other is not MISSING:
                     within(field.name, field.shape.check, sent[field.path[0]], other, mode)
@@ -121,7 +121,7 @@ class Record(Shape):
             return super()._exact(value)
         found = self._others(value)
         for field in self._fields:
-            one = _field(value, field.name)
+            one = field_value(value, field.name)
             if isinstance(value, Mapping) and len(field.path) == 1:
                 one = value.get(field.path[0], one)
             if one is MISSING or not field.init:
@@ -152,7 +152,7 @@ class Root(Record):
         if self.holds(sent):
             super()._check(sent, got, mode)
         else:
-            root = _field(got, "root")
+            root = field_value(got, "root")
             self._fields[0].shape.check(sent, root, mode._replace(converted=True))
 
     def _exact(self, value: Any) -> Any:
@@ -209,8 +209,8 @@ def origin(cls: type) -> type:
     return getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") or cls
 
 
-def _field(record: Any, name: str) -> Any:
-    # Reading a deprecated field of a model as an attribute would warn.
+def field_value(record: Any, name: str) -> Any:
+    """Return a field, or MISSING. Reading a deprecated field as an attribute would warn."""
     value = getattr(record, "__dict__", {}).get(name, MISSING)
     if value is not MISSING:
         return value

@@ -25,8 +25,9 @@ CHANGED: Final = (
 MISSING: Final = object()
 
 Exact = Callable[[type], bool]
-"""Asks that the parts without an annotation arrive equal too, and not merely in their JSON form.
-The function returns False for the classes whose fields are exempt."""
+"""Asks that the parts without an annotation arrive equal too, and not merely in their JSON form,
+and that unset fields stay unset. The function returns False for the classes whose fields may still
+arrive in their JSON form."""
 
 
 class Mode(NamedTuple):

@@ -48,6 +48,8 @@ from coord.client.serializer.records import Record, origin
 from coord.client.serializer.responses import CLASS, named_form
 from coord.client.serializer.schemas import RECORDS, Shapes
 from coord.client.serializer.shapes import ANYTHING, MISSING, Choice, Exact, Mode, Shape, Wrapper
+from coord.client.serializer.unset import restore_unset, with_unset
+from coord.common.json_hints import has_unset
 
 UNUSABLE: Final = (NameError, TypeError, pydantic.errors.PydanticUserError)
 """What an annotation raises that cannot be resolved, or that pydantic does not support."""
@@ -87,6 +89,10 @@ class _Compiled:
     @cached_property
     def has_factories(self) -> bool:
         return any(map(has_factory, nodes_of(self._schema)))
+
+    @cached_property
+    def may_be_unset(self) -> bool:
+        return {"model", "default"} <= {one.get("type") for one in nodes_of(self._schema)}
 
     @cached_property
     def has_records(self) -> bool:
@@ -173,7 +179,7 @@ class ValueType:
         if not self.is_raw:
             data = self.write_json(value, exact=exact)
             may_lack = complete and type(value) not in _SCALARS and self._compiled.has_factories
-            return self._completed(data) if may_lack else data
+            return self._completed(data, exact) if may_lack else data
         if not isinstance(value, bytes):
             raise TypeError(f"bytes are expected, not {type(value).__name__}")
         return memoryview(value).tobytes()  # of a subclass, too, only the bytes
@@ -181,13 +187,19 @@ class ValueType:
     def write_json(self, value: object, *, exact: Exact | None = None) -> bytes:
         """Do the same as `write`, but write bytes as JSON too."""
         data = self._json_of(value, exact)
-        if type(value) not in _SCALARS and _MASK_JSON in data and has_secret(value):
+        if type(value) in _SCALARS:
+            return data
+        if _MASK_JSON in data and has_secret(value):
             _warn_of_mask(type(value).__name__)
-        return data
+        return with_unset(value, data) if exact and self._compiled.may_be_unset else data
 
     def without_unset(self, value: object, data: bytes) -> bytes:
         """Return what `write` has returned, in a form that leaves the unset fields of response
         models unset. Their clients would otherwise send those fields back to the API as null."""
+        shorter = self._without_nulls(value, data)
+        return with_unset(value, shorter) if shorter is not data and has_unset(data) else shorter
+
+    def _without_nulls(self, value: object, data: bytes) -> bytes:
         if b":null" in data and (self._compiled.has_marked_forms or self._compiled.has_iterables):
             with suppress(ValueError, TypeError):  # the value would not arrive equal
                 shorter = _without_unset(value, data)
@@ -195,7 +207,7 @@ class ValueType:
             if self._compiled.has_marked_forms:  # a union may take the response for a typed dict
                 with suppress(ValueError, TypeError):
                     marked = self._exact(value, self._compiled.marked_shape, _AGAIN)
-                    return self._completed(marked) if self.has_factories else marked
+                    return self._completed(marked, None) if self.has_factories else marked
         return data
 
     def _json_of(self, value: object, exact: Exact | None) -> bytes:
@@ -224,7 +236,7 @@ class ValueType:
                 raise
         return self._exact(value, self._compiled.marked_shape, again)
 
-    def _completed(self, data: bytes) -> bytes:
+    def _completed(self, data: bytes, exact: Exact | None) -> bytes:
         token = generating.set(generated := Generated({}))
         try:
             value = self.read_json(data)
@@ -232,7 +244,7 @@ class ValueType:
             generating.reset(token)
         if generated.has_new:
             with suppress(ValueError, TypeError):  # its validators may change it a second time
-                return self.write_json(value)
+                return self.write_json(value, exact=exact)
         return data
 
     def read(self, data: bytes) -> Any:
@@ -288,9 +300,12 @@ class ValueType:
         if marked or generated or compiled.has_iterables:
             reader = compiled.reader(marked=marked, generated=generated)
         try:
-            return reader.validate_json(data or b"null", strict=self._strict)
+            value = reader.validate_json(data or b"null", strict=self._strict)
         except pydantic.ValidationError as error:
             raise ValidationError(_main_problem(error)) from None
+        if compiled.may_be_unset:
+            restore_unset(value, data)
+        return value
 
     def read_with(self, data: bytes, adapt: Adapt) -> Any:
         """Read JSON with an adapted copy of the schema. Raises pydantic's own error."""
