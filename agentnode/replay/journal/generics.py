@@ -1,9 +1,10 @@
 """The return type of a call such as `ask(prompt, schema: type[T]) -> T`, whose arguments say what
-the type variables stand for."""
+the type variables stand for. For a method of a generic class, so does its object."""
 
 from __future__ import annotations
 
 import functools
+import inspect
 import operator
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -31,26 +32,79 @@ class GenericReturn(NamedTuple):
         have passed that to recorded calls."""
         given, types = _arguments(function, args, kwargs), dict[TypeVar, Any]()
         for name, variable in self.parameters:
-            if is_spared and not (variable.__bound__ or variable.__constraints__):
-                continue
-            if is_annotation(one := given.get(name)) or isinstance(one, type):
+            if _is_type(one := given.get(name)):
                 types[variable] = types[variable] | one if variable in types else one
+        types = _types_of_owner(function) | types
+        if is_spared:
+            types = {key: one for key, one in types.items() if key.__bound__ or key.__constraints__}
         return _substituted(self.annotation, types)
 
 
 def generic_return(function: Any, annotation: Any) -> GenericReturn | None:
-    """Return None unless a function's parameters give types to its return annotation."""
-    wanted, found = set(_variables_in(annotation)), []
-    for name in written_annotations(function) if wanted else ():
-        with suppress(*UNUSABLE):  # a parameter's annotation need not be resolvable
-            takes = () if name == "return" else _taken_by(annotation_of(function, name))
-            found += [(name, one) for one in takes if one in wanted]
-    return GenericReturn(annotation, found) if found else None
+    """Return None unless a function's return annotation has type variables."""
+    if not (wanted := set(_variables_in(annotation))):
+        return None
+    return GenericReturn(annotation, [one for one in _takers(function) if one[1] in wanted])
 
 
 def is_annotation(value: object) -> bool:
     """Return whether a value is a type other than a class, such as `list[int]` or `int | None`."""
     return type(value) is TypeAliasType or get_origin(value) not in (None, value)
+
+
+def _is_type(value: object) -> bool:
+    return is_annotation(value) or isinstance(value, type)
+
+
+def _takers(holder: Any) -> list[tuple[str, TypeVar]]:
+    """Return the parameters of a function or the attributes of a class that take a type."""
+    found = []
+    for name in written_annotations(holder):
+        with suppress(*UNUSABLE):  # such an annotation need not be resolvable
+            takes = () if name == "return" else _taken_by(annotation_of(holder, name))
+            found += [(name, one) for one in takes]
+    return found
+
+
+def _types_of_owner(function: Any) -> dict[TypeVar, Any]:
+    """Return the types that a method's object gives to the variables of the method's class. They
+    come from `Extractor[Invoice]`, also as a base class, or from an attribute such as
+    `schema: type[T]`."""
+    while isinstance(function, functools.partial):
+        function = function.func
+    if type(function) is MethodType:
+        owner, name = function.__self__, getattr(function.__func__, "__name__", "")
+    else:
+        owner, name = function, "__call__"
+    bases = (owner if isinstance(owner, type) else type(owner)).__mro__
+    if (home := next((one for one in bases if name in vars(one)), None)) is None:
+        return {}
+    types = _bound_by(inspect.getattr_static(owner, "__orig_class__", None), home, {})
+    for base in bases[: bases.index(home) + 1]:
+        for attribute, variable in _attributes_of(base):
+            if _is_type(one := getattr(owner, attribute, None)):
+                types[variable] = one
+        for alias in base, *vars(base).get("__orig_bases__", ()):
+            types |= _bound_by(alias, home, types)
+    return types
+
+
+@functools.lru_cache(1_024)
+def _attributes_of(cls: type) -> list[tuple[str, TypeVar]]:
+    """Return the attributes that may hold a type: declared ones, and those that are named after a
+    parameter of `__init__`."""
+    given = _takers(vars(cls).get("__init__"))
+    return [*[(f"_{name}", one) for name, one in given], *given, *_takers(cls)]
+
+
+def _bound_by(alias: Any, home: type, types: Mapping[TypeVar, Any]) -> dict[TypeVar, Any]:
+    """Return the type arguments of an alias of `home` or of one of its subclasses."""
+    origin, args = _parts_of(alias)
+    variables = getattr(origin, "__parameters__", ())
+    if home not in getattr(origin, "__mro__", ()) or len(variables) != len(args):
+        return {}
+    pairs = zip(variables, [_substituted(one, types) for one in args], strict=True)
+    return {key: one for key, one in pairs if isinstance(key, TypeVar) and _is_type(one)}
 
 
 def _taken_by(annotation: Any) -> Iterator[TypeVar]:
