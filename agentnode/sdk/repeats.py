@@ -15,10 +15,10 @@ from agentnode.sdk.run_specs import ARGUMENTS_LABEL, CONFLICT, digest_of
 from agentnode.sdk.signature import TaskSignature
 from coord.client import Client, NotFoundError, PayloadForm, PermissionDeniedError, TaskSpec
 from coord.client.serializer.earlier import Defaults, is_default
-from coord.common.json_hints import as_declared, is_declared
 from coord.client.serializer.plain import to_json
 from coord.client.serializer.unset import with_unset
 from coord.client.transport.errors import DefiniteError
+from coord.common.json_hints import as_declared, is_declared
 from coord.common.pointers import MAX_INLINE_BYTES
 
 _T = TypeVar("_T")

@@ -40,8 +40,8 @@ from agentnode.replay.strict.application import Application, exact_in
 from agentnode.sdk.payloads import PayloadReader
 from coord.client import PayloadForm
 from coord.client.serializer.annotations import annotation_of, signature_of
-from coord.common.json_hints import as_declared, without_hints
 from coord.client.serializer.shapes import Exact
+from coord.common.json_hints import as_declared, without_hints
 from coord.workflow.arguments import joined
 
 _CONTEXTS: Final = ("Context", TaskContext.__name__, AsyncTaskContext.__name__)
@@ -264,7 +264,9 @@ class TaskSignature:
     def result(self, value: object, is_spared: bool) -> bytes:
         if isinstance(value, bytes) and not self.result_type.is_raw:
             raise TypeError("a function that returns bytes must be annotated with `-> bytes`")
-        return self.result_type.write(value, complete=True, exact=None if is_spared else self._exact)
+        return self.result_type.write(
+            value, complete=True, exact=None if is_spared else self._exact
+        )
 
     def restarted(
         self, args: Sequence[object], kwargs: Mapping[str, object], is_spared: bool

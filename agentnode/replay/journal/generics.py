@@ -77,7 +77,8 @@ def _types_of_owner(function: Any) -> dict[TypeVar, Any]:
     else:
         owner, name = function, "__call__"
     bases = (owner if isinstance(owner, type) else type(owner)).__mro__
-    if (home := next((one for one in bases if name in vars(one)), None)) is None:
+    home = next((one for one in bases if name in vars(one)), object)
+    if not getattr(home, "__parameters__", ()):
         return {}
     types = _bound_by(inspect.getattr_static(owner, "__orig_class__", None), home, {})
     for base in bases[: bases.index(home) + 1]:

@@ -17,9 +17,9 @@ from typing import Any, Final
 import pydantic
 import pydantic_core
 
-from coord.common.json_hints import UNSET, has_unset, hints_to_keys, keys_to_hints
 from coord.client.serializer.plain import is_record
 from coord.client.serializer.records import field_value
+from coord.common.json_hints import UNSET, has_unset, hints_to_keys, keys_to_hints
 
 ignores_unset: ContextVar[bool] = ContextVar("ignores_unset", default=False)
 """Makes every stored field arrive as set, for a run that has already read its values that way."""
@@ -117,5 +117,7 @@ def _paths(cls: Any) -> list[tuple[str, list[_Path]]]:
     for name, field in fields.items():
         alias = field.validation_alias or name
         aliases = alias.choices if isinstance(alias, pydantic.AliasChoices) else [alias]
-        found.append((name, [[one] if isinstance(one, str) else one.path for one in (*aliases, name)]))
+        found.append(
+            (name, [[one] if isinstance(one, str) else one.path for one in (*aliases, name)])
+        )
     return found

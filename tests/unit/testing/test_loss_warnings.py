@@ -241,7 +241,7 @@ async def test_dropped_items_and_ambiguous_nulls_of_a_map(cluster, mistake):
 @pytest.mark.slow
 @both_ways
 @pytest.mark.parametrize("where", ["argument", "arguments", "result", "step"])
-async def test_a_secret_without_an_annotation(cluster, caplog, where, is_wrong):
+async def test_a_secret_without_an_annotation(cluster, where, is_wrong):
     agent, secret, kind = Agent(), SecretStr("hunter2"), Any if is_wrong else SecretStr
 
     @agent.task()
@@ -260,11 +260,11 @@ async def test_a_secret_without_an_annotation(cluster, caplog, where, is_wrong):
     tasks = {"argument": argument, "arguments": arguments, "step": step}
     task = tasks.get(where) or agent.task()(fetch)
     cluster.work(agent)
-    if "argument" in where:  # the submitter is no run, so it only gets a warning
-        await (await task.submit(secret)).result()
-        assert ("has no annotation" in caplog.text) == is_wrong
+    if "argument" in where:
+        with pytest.raises(TypeError, match="SecretStr") if is_wrong else nullcontext():
+            await (await task.submit(secret)).result()
     else:
-        with fails_if(is_wrong, "has no annotation"):
+        with fails_if(is_wrong, "no annotation"):
             await (await task.submit()).result()
 
 

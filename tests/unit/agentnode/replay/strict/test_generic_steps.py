@@ -88,7 +88,49 @@ async def analyze(text: str) -> Invoice:
     raise AssertionError
 
 
+class Extractor[T]:
+    def __init__(self, schema: type[T]):
+        self._schema = schema
+
+    def run(self) -> T:
+        return parse(self._schema)
+
+    async def __call__(self) -> list[T]:
+        return [self.run()]
+
+
+class Fixed[T]:
+    def run(self, text=TEXT, schema=Invoice) -> T:
+        return parse(schema, text)
+
+
+class Many[U](Fixed[list[U]]): ...
+
+
+class OfInvoices(Many[Invoice]): ...
+
+
+@dataclass
+class Declared[T]:
+    schema: type[T]
+
+    def run(self) -> T | None:
+        return parse(self.schema)
+
+
+class Configured[T](BaseModel):
+    def run(self) -> T:
+        return parse(Invoice)
+
+
 CALLS = {
+    "class argument": (lambda ctx: ctx.step(Fixed[Invoice]().run), ONE),
+    "constructor": (lambda ctx: ctx.step(Extractor(Invoice).run), ONE),
+    "both": (lambda ctx: ctx.once(Extractor[Invoice](Invoice).run, key="k"), ONE),
+    "callable object": (lambda ctx: ctx.step(Extractor(Invoice), key="k"), [ONE]),
+    "base class": (lambda ctx: ctx.step(OfInvoices().run, f"[{TEXT}]", list[Invoice]), [ONE]),
+    "attribute": (lambda ctx: ctx.step(Declared(Invoice).run), ONE),
+    "generic model": (lambda ctx: ctx.step(Configured[Invoice]().run), ONE),
     "positional": (lambda ctx: ctx.step(ask, TEXT, Invoice), ONE),
     "keyword": (lambda ctx: ctx.step(ask, TEXT, schema=Invoice), ONE),
     "quoted": (lambda ctx: ctx.step(ask_bound, Invoice), ONE),
@@ -148,9 +190,18 @@ async def test_a_value_of_another_type_is_an_error(app):
     assert "does not match its return annotation" in await app.error()
 
 
-async def test_a_run_of_the_last_release_still_gets_plain_json(app):
+async def test_a_model_is_refused_if_nothing_names_its_type(app):
     async def body(ctx):
-        found = await ctx.step(ask, TEXT, Invoice)
+        await ctx.step(Fixed().run)
+
+    await app.deploy(body)
+    assert "no annotation covers a value of type Invoice" in await app.error()
+
+
+@pytest.mark.parametrize("name", ["positional", "both"])
+async def test_a_run_of_the_last_release_still_gets_plain_json(app, name):
+    async def body(ctx):
+        found = await CALLS[name][0](ctx)
         await ctx.step(act, "book", found)
         await ctx.wait("go")
         return found["cents"], (await ctx.step(ask_bound, Invoice)).cents
