@@ -191,9 +191,8 @@ class Entries(Shape):
             for (key, one), other in zip(sent.items(), keys, strict=True):
                 if self._keys is not ANYTHING:
                     within(key, self._keys.check, key, other, mode)
-                elif mode.exact is not None and type(other) is str and key not in got:
-                    if not isinstance(key, str):  # a validator may rename keys
-                        raise _unannotated(f"key of type {type(key).__name__}")
+                elif mode.exact is not None and type(other) is str and not isinstance(key, str):
+                    raise _unannotated(f"key of type {type(key).__name__}")
                 within(key, self._values.check, one, got[other], mode)
         elif not mode.converted:
             raise FieldError("would arrive with other keys: use keys that differ as JSON strings")

@@ -8,7 +8,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from types import NoneType
@@ -84,15 +84,22 @@ def _places(value: Any, data: Any) -> Iterator[_Place]:
                     yield value, name, holder, key
                 if type(holder[key]) not in _LEAVES:
                     yield from _places(field_value(value, name), holder[key])
-    elif type(data) is dict and isinstance(value, Mapping):
-        by_position = [*data.values()] if len(data) == len(value) else [None] * len(value)
-        for (key, one), part in zip(value.items(), by_position, strict=True):
-            if type(one) not in _LEAVES:
-                yield from _places(one, data.get(key) if isinstance(key, str) else part)
-    elif type(data) is list and isinstance(value, list | tuple | deque) and len(value) == len(data):
-        for one, part in zip(value, data, strict=True):
+    else:
+        for one, part in _items(value, data):
             if type(one) not in _LEAVES:
                 yield from _places(one, part)
+
+
+def _items(value: Any, data: Any) -> Iterable[tuple[Any, Any]]:
+    """Pair the items of a collection with their JSON data."""
+    if type(data) is list and isinstance(value, list | tuple | deque) and len(value) == len(data):
+        return zip(value, data, strict=True)
+    if type(data) is not dict or not isinstance(value, Mapping):
+        return ()
+    # A key that is no string has another spelling in JSON, but the same position.
+    by_position = data.values() if len(data) == len(value) else [None] * len(value)
+    entries = zip(value.items(), by_position, strict=True)
+    return [(one, data.get(key) if isinstance(key, str) else part) for (key, one), part in entries]
 
 
 def _find(data: Any, paths: Sequence[_Path]) -> tuple[Any, Any] | None:

@@ -120,9 +120,10 @@ async def test_a_changed_default_changes_no_stored_value(app):
         is_active: bool = False
 
     async def body(ctx, kind):
-        def load() -> kind:
-            return kind(name="Ann")
+        def load():
+            return ANN
 
+        load.__annotations__ = {"return": kind}
         patch = await ctx.step(load)
         await ctx.wait("go")
         return patch.is_active, changes(patch)
