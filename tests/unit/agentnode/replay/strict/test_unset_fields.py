@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from uuid import uuid4
 
 import pytest
-from pydantic import AliasPath, BaseModel, Field, RootModel
+from pydantic import AliasPath, BaseModel, Field, RootModel, create_model
 
 from agentnode import Agent, Context
 from tests.support.strict import act, claiming_as_last_release
@@ -180,3 +180,15 @@ async def test_other_programs_read_and_write_ordinary_json(cluster):
     cluster.work(agent)
     task = await cluster.client.tasks.submit("default", b'{\n\t"email"\t: null\n}', type="save")
     assert await save.handle(task.task_id).result() == {"email": None}
+
+
+@pytest.mark.parametrize("default", [None, False])
+async def test_a_new_field_is_data_of_a_recorded_call_unless_it_is_none(app, default):
+    async def body(ctx, fields):
+        await ctx.step(changes, create_model("Patch", name=str, **fields)(name="Ann"))
+        await ctx.wait("go")
+
+    await app.deploy(body, {})
+    await app.deploy(body, {"is_urgent": (bool | None, default)})
+    await app.signal()
+    assert bool(await app.parked()) == (default is not None)
