@@ -131,7 +131,7 @@ class Handler:
                 f"the payload is not valid for handler {self.name!r}: {error}"
             ) from None
 
-    def encode(self, value: object, is_spared: bool) -> bytes:
+    def encode(self, value: object, is_spared: bool = False) -> bytes:
         """Return a result in the form in which it is stored. Raises PermanentError when it is not
         JSON, does not match its annotation, or is too large."""
         write = partial(self.form.result, is_spared=is_spared)

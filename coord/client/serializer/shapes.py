@@ -315,8 +315,8 @@ def first_change(value: Any, seen: Any) -> str | None:
 
 def _unannotated(changed: str) -> FieldError:
     return FieldError(
-        f"would arrive changed, because no annotation covers a {changed}: name that type in the"
-        " annotation, as in `dict[int, Decimal]` or a model, or convert it to plain JSON"
+        f"would arrive changed, because a {changed} has no annotation: name that type, as in"
+        " `dict[int, Decimal]` or a model, or convert the value to plain JSON"
     )
 
 

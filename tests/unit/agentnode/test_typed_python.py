@@ -120,11 +120,14 @@ async def test_a_step_without_a_schema_returns_plain_json(app, annotation):
 
 
 async def test_its_other_outcomes_are_kept_for_a_corrected_annotation(app):
-    await app.deploy(load_and_wait, returning(Row, {"due": DAY}))
+    async def is_restored(ctx, load):
+        return await load_and_wait(ctx, load) == Line(due=DAY)
+
+    await app.deploy(is_restored, returning(Row, {"due": DAY}))
     assert "must be plain JSON, which a value of type date is not" in await app.error()
-    await app.deploy(load_and_wait, returning(Line, {"due": DAY}))
+    await app.deploy(is_restored, returning(Line, {"due": DAY}))
     await app.retry()
-    assert (await app.result(), world.ledger) == ({"due": "2030-01-02"}, ["load"])
+    assert (await app.result(), world.ledger) == (True, ["load"])
 
 
 @pytest.mark.parametrize(

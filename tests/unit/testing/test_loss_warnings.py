@@ -264,7 +264,7 @@ async def test_a_secret_without_an_annotation(cluster, where, is_wrong):
         with pytest.raises(TypeError, match="SecretStr") if is_wrong else nullcontext():
             await (await task.submit(secret)).result()
     else:
-        with fails_if(is_wrong, "no annotation"):
+        with fails_if(is_wrong, "has no annotation"):
             await (await task.submit()).result()
 
 

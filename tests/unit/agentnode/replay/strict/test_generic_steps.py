@@ -195,7 +195,7 @@ async def test_a_model_is_refused_if_nothing_names_its_type(app):
         await ctx.step(Fixed().run)
 
     await app.deploy(body)
-    assert "no annotation covers a value of type Invoice" in await app.error()
+    assert "a value of type Invoice has no annotation" in await app.error()
 
 
 @pytest.mark.parametrize("name", ["positional", "both"])
