@@ -179,7 +179,7 @@ def booked() -> Order:
     ("function", "data"),
     [
         (packed, b"\xff"),
-        (booked, b'{"item":"bolt","user":{"name":"ada","since":"2024-01-01"}}'),
+        (booked, b'{"item":"bolt","user":{"name":"ada","since"\t:"2024-01-01"}}'),
     ],
 )
 def test_results_travel_as_the_annotation_says(function: Any, data: bytes) -> None:
