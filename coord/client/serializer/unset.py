@@ -77,7 +77,8 @@ def _places(value: Any, data: Any) -> Iterator[_Place]:
     if isinstance(value, pydantic.RootModel):
         yield from _places(value.root, data)
     elif type(data) is dict and is_record(value):
-        for name, paths in _paths(type(value)):
+        kind: Any = type(value)
+        for name, paths in _paths(kind):
             if (found := _find(data, paths)) is not None:
                 holder, key = found
                 if isinstance(value, pydantic.BaseModel) and isinstance(key, str):
