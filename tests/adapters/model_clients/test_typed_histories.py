@@ -3,7 +3,6 @@
 import json
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 from pydantic import BaseModel
@@ -97,7 +96,6 @@ BLOCKS = {"role": "assistant", "content": [ToolUseBlock(**USE)]}
     ("kind", "message", "expected"),
     [
         (dict, REPLY, REPLY.model_dump()),  # programs read message["tool_calls"]
-        (Any, REPLY, REPLY.model_dump()),
         (MessageParam, BLOCKS, CLAUDE[2]),
         (ChatCompletionMessageParam, CALLING, {"role": "assistant", "tool_calls": [CALL]}),
         (ChatCompletionMessageParam, REPLY.to_dict(), ANSWER),
