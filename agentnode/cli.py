@@ -266,7 +266,8 @@ def run(
         stop(
             EXIT_USAGE,
             "--keep-releases is no longer supported, because it could mix two releases in one run."
-            " Replace it with --pin-releases, and keep the key: its runs finish as pinned ones",
+            " Replace it with --pin-releases, which is the default from feature level 15 on. Keep"
+            " the key, and its runs finish as pinned ones",
         )
     if dry_run and pin_releases is False:
         stop(EXIT_USAGE, "--dry-run lists a release, and --no-pin-releases has none: remove one")

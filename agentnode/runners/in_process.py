@@ -70,6 +70,7 @@ from agentnode.sdk.middleware.chain import blocking
 from coord.client import LockGrant
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.serializer.dropping import would_drop
+from coord.common.json_hints import is_declared
 
 _EXIT_FORKED = 70
 _MAX_BUDGETS = 8  # in the outcome of an attempt
@@ -217,13 +218,14 @@ def _outcome_of(error: BaseException, handler: Handler, run: Run) -> Outcome:
         return Unhandled(bounded(str(error)))
     members = list(members_of(error))
     if type(members[0]) is TaskRestarting and len(members) == 1:
-        return _restarted(members[0], handler, run.held)
+        return _restarted(members[0], handler, run)
     return from_exception(error, handler.permanent)
 
 
-def _restarted(request: TaskRestarting, handler: Handler, held: HeldTask) -> Outcome:
+def _restarted(request: TaskRestarting, handler: Handler, run: Run) -> Outcome:
+    held = run.held
     try:
-        state = handler.form.restarted(request.by_position, request.by_name)
+        state = handler.form.restarted(request.by_position, request.by_name, run.is_spared)
     except Exception as error:
         text = f"ctx.restart takes the arguments of {handler.name!r}: {text_of(error)}"
         return Failed(bounded(text), retryable=False)
@@ -318,10 +320,16 @@ async def _input(handler: Handler, run: Run) -> Input:
 
 
 def _check_state(handler: Handler, run: Run, given: Input) -> None:
-    """Raise PayloadMismatchError if the handler would lose a field of the state of a restart."""
-    if run.history.restart is None or not isinstance(given, Payload):
+    """Raise PayloadMismatchError if the handler would lose a field of the state of a restart, or of
+    the arguments from a task function."""
+    if not isinstance(given, Payload):
         return
-    what = f"the stored state of {handler.name!r}"
+    if run.history.restart is not None:
+        what = f"the stored state of {handler.name!r}"
+    elif is_declared(given.data) and not run.is_spared:
+        what = f"the arguments of {handler.name!r}"
+    else:
+        return
     try:
         fields = handler.form.dropped(given)
     except Exception as error:  # a user's validator may raise anything
@@ -347,7 +355,8 @@ def _done(handler: Handler, context: BaseContext, result: object) -> Done:
     try:
         context._held.check_cut_short()
         value, commit = context.committed(result)
-        return Done(handler.encode(value), commit, context.prerequisites, locks)
+        data = handler.encode(value, context._run.is_spared)
+        return Done(data, commit, context.prerequisites, locks)
     except BaseException:
         give_up_locks(locks)
         raise

@@ -16,7 +16,9 @@ from agentnode.sdk.signature import TaskSignature
 from coord.client import Client, NotFoundError, PayloadForm, PermissionDeniedError, TaskSpec
 from coord.client.serializer.earlier import Defaults, is_default
 from coord.client.serializer.plain import to_json
+from coord.client.serializer.unset import with_unset
 from coord.client.transport.errors import DefiniteError
+from coord.common.json_hints import as_declared, is_declared
 from coord.common.pointers import MAX_INLINE_BYTES
 
 _T = TypeVar("_T")
@@ -58,8 +60,9 @@ async def _as_stored(
         return None
     payload, form = task.spec.payload, PayloadForm(task.spec.payload_form)
     with suppress(ValueError, TypeError):
-        is_same = payload != spec.payload and signature.rewritten(payload, form) == spec.payload
-        if is_same and not signature.dropped(Payload(payload, form)):
+        bare = signature.without_hints
+        is_same = bare(signature.rewritten(payload, form)) == bare(spec.payload)
+        if is_same and payload != spec.payload and not signature.dropped(Payload(payload, form)):
             labels = dict(spec.labels)
             if ARGUMENTS_LABEL in labels:
                 labels[ARGUMENTS_LABEL] = task.spec.labels.get(ARGUMENTS_LABEL, "")
@@ -68,7 +71,10 @@ async def _as_stored(
 
 
 def _guesses(signature: TaskSignature, spec: TaskSpec) -> Iterator[TaskSpec]:
-    """Yield the task without some of the arguments and fields that have their defaults."""
+    """Yield the task without its hints, and without some of the arguments and fields that have
+    their defaults."""
+    if (bare := signature.without_hints(spec.payload)) != spec.payload:
+        yield replace(spec, payload=bare)
     if signature.takes_bytes or not 0 < len(spec.payload) <= MAX_INLINE_BYTES:
         return
     defaults, form = Defaults(), signature.payload_form
@@ -79,8 +85,14 @@ def _guesses(signature: TaskSignature, spec: TaskSpec) -> Iterator[TaskSpec]:
         if is_default(given[one.name], one.default):
             defaults.note(signature, data, one.name)
     required = [one.name for one in signature.parameters if one.default is one.empty]
+    first = (required or signature.names)[:1]
     for _ in defaults.omissions():
-        yield _with_arguments(spec, data, (required or signature.names)[:1])
+        earlier = _with_arguments(spec, data, first)
+        if is_declared(spec.payload) and earlier.payload:
+            is_named = earlier.payload_form == PayloadForm.NAMED
+            hinted = with_unset(given if is_named else given[first[0]], earlier.payload)
+            yield replace(earlier, payload=as_declared(hinted))
+        yield earlier
 
 
 def _with_arguments(spec: TaskSpec, data: dict[str, Any], only: list[str]) -> TaskSpec:

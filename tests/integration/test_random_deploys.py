@@ -38,7 +38,7 @@ class Processes:
 
     def __init__(self, client, base, *, pins):
         self.client, self.base, self.running = client, base, AsyncExitStack()
-        self.options = ["--pin-releases"] if pins else []
+        self.options = [] if pins else ["--no-pin-releases"]
 
     async def deploy(self, edition):
         await self.running.aclose()

@@ -14,7 +14,7 @@ from pydantic_core import SchemaValidator
 
 from coord.client.serializer.binary import Binary
 from coord.client.serializer.plain import is_response_class
-from coord.client.serializer.records import Field, NamedItems, Record, Root
+from coord.client.serializer.records import Field, NamedItems, Record, Root, origin
 from coord.client.serializer.responses import Named, Parsed, Request, type_arguments
 from coord.client.serializer.shapes import (
     ANYTHING,
@@ -34,11 +34,12 @@ _Validate: TypeAlias = Callable[[Any], Any]
 VIEW: Final = "coord_view"
 """A key in the metadata of a schema: the function by which a class without `==` is compared."""
 
+RECORDS: Final = frozenset({"model", "dataclass", "typed-dict"})
+
 _ANY: Final = {"type": "any"}
 _PLAIN: Final = frozenset({"none", "bool", "int", "float", "str"})
 _LISTS: Final = frozenset({"list", "set", "frozenset", "deque", "generator"})
 _DICTS: Final = frozenset({"dict", "frozendict", "ordered-dict", "counter"})
-_RECORDS: Final = frozenset({"model", "dataclass", "typed-dict"})
 _CLIENTS: Final = ("openai.", "anthropic.")
 _TEXT_CONVERSIONS: Final = ("strip_whitespace", "to_lower", "to_upper")
 # Schemas that only wrap another one, and the key of that one.
@@ -94,7 +95,7 @@ class Shapes:
             return Nullable(self._shape(schema["schema"]))
         if kind in {"union", "tagged-union"}:
             return Choice(validate, [self._shape(one) for one in _members(schema)])
-        if kind in _RECORDS:
+        if kind in RECORDS:
             return self._record(schema, validate)
         if kind == "bytes" and self._by_class is not None:
             return Binary(validate)
@@ -151,9 +152,11 @@ class Shapes:
                 return Named(validate, cls, fields, self._by_class)
             if type_arguments(cls):
                 return Parsed(validate, cls, fields, extra)
-        if cls is dict and schema.get("cls", dict).__module__.startswith(_CLIENTS):
-            return Request(validate, cls, fields, extra)
-        return Record(validate, cls, fields, extra)
+        declared = schema.get("cls", dict)
+        is_request = cls is dict and declared.__module__.startswith(_CLIENTS)
+        record = (Request if is_request else Record)(validate, cls, fields, extra)
+        record.declared = origin(declared)
+        return record
 
     def _validator(self, schema: Schema) -> _Validate:
         """Return a strict validator, which is built on first use: most are never needed."""

@@ -46,8 +46,10 @@ from coord.client.serializer.readers import (
 )
 from coord.client.serializer.records import Record, origin
 from coord.client.serializer.responses import CLASS, named_form
-from coord.client.serializer.schemas import Shapes
-from coord.client.serializer.shapes import MISSING, Choice, Mode, Shape, Wrapper
+from coord.client.serializer.schemas import RECORDS, Shapes
+from coord.client.serializer.shapes import ANYTHING, MISSING, Choice, Exact, Mode, Shape, Wrapper
+from coord.client.serializer.unset import restore_unset, with_unset
+from coord.common.json_hints import has_unset
 
 UNUSABLE: Final = (NameError, TypeError, pydantic.errors.PydanticUserError)
 """What an annotation raises that cannot be resolved, or that pydantic does not support."""
@@ -87,6 +89,14 @@ class _Compiled:
     @cached_property
     def has_factories(self) -> bool:
         return any(map(has_factory, nodes_of(self._schema)))
+
+    @cached_property
+    def may_be_unset(self) -> bool:
+        return {"model", "default"} <= {one.get("type") for one in nodes_of(self._schema)}
+
+    @cached_property
+    def has_records(self) -> bool:
+        return any(one.get("type") in RECORDS for one in nodes_of(self._schema))
 
     @cached_property
     def fingerprint(self) -> str:
@@ -147,6 +157,11 @@ class ValueType:
         return not self.is_raw and self._compiled.has_factories
 
     @property
+    def has_records(self) -> bool:
+        """True if the annotation has a model, a dataclass or a typed dict."""
+        return not self.is_raw and self._compiled.has_records
+
+    @property
     def fingerprint(self) -> str:
         """A digest of the annotation's types, classes and fields."""
         return self._compiled.fingerprint
@@ -155,61 +170,73 @@ class ValueType:
         """Raise one of `UNUSABLE` if the annotation cannot be used."""
         _ = self.is_raw or self._compiled
 
-    def write(self, value: object, *, complete: bool = False) -> bytes:
+    def write(self, value: object, *, complete: bool = False, exact: Exact | None = None) -> bytes:
         """Return the data that `read` turns into this value. Raises a ValueError or TypeError that
         names the field and the remedy if there is none.
 
         `complete` adds the defaults that the reader would generate, as when a dict stands for a
         model, so that every read gives the same value."""
         if not self.is_raw:
-            data = self.write_json(value)
+            data = self.write_json(value, exact=exact)
             may_lack = complete and type(value) not in _SCALARS and self._compiled.has_factories
-            return self._completed(data) if may_lack else data
+            return self._completed(data, exact) if may_lack else data
         if not isinstance(value, bytes):
             raise TypeError(f"bytes are expected, not {type(value).__name__}")
         return memoryview(value).tobytes()  # of a subclass, too, only the bytes
 
-    def write_json(self, value: object) -> bytes:
+    def write_json(self, value: object, *, exact: Exact | None = None) -> bytes:
         """Do the same as `write`, but write bytes as JSON too."""
-        data = self._json_of(value)
-        if type(value) not in _SCALARS and _MASK_JSON in data and has_secret(value):
+        data = self._json_of(value, exact)
+        if type(value) in _SCALARS:
+            return data
+        if _MASK_JSON in data and has_secret(value):
             _warn_of_mask(type(value).__name__)
-        return data
+        return with_unset(value, data) if exact and self._compiled.may_be_unset else data
 
     def without_unset(self, value: object, data: bytes) -> bytes:
         """Return what `write` has returned, in a form that leaves the unset fields of response
         models unset. Their clients would otherwise send those fields back to the API as null."""
+        shorter = self._without_nulls(value, data)
+        return with_unset(value, shorter) if shorter is not data and has_unset(data) else shorter
+
+    def _without_nulls(self, value: object, data: bytes) -> bytes:
         if b":null" in data and (self._compiled.has_marked_forms or self._compiled.has_iterables):
             with suppress(ValueError, TypeError):  # the value would not arrive equal
                 shorter = _without_unset(value, data)
                 return data if shorter == data else self._verified(value, shorter, _AGAIN)
             if self._compiled.has_marked_forms:  # a union may take the response for a typed dict
                 with suppress(ValueError, TypeError):
-                    marked = self._exact(value, self._compiled.marked_shape)
-                    return self._completed(marked) if self.has_factories else marked
+                    marked = self._exact(value, self._compiled.marked_shape, _AGAIN)
+                    return self._completed(marked, None) if self.has_factories else marked
         return data
 
-    def _json_of(self, value: object) -> bytes:
+    def _json_of(self, value: object, exact: Exact | None) -> bytes:
         annotation = self.annotation
-        if annotation is Any or (type(value) is annotation and annotation in _SCALARS):
+        if type(value) in _SCALARS and (annotation is Any or type(value) is annotation):
             return plain_json(value)
         if isinstance(value, Iterator):
             value = [*value]
+        first = _FIRST if exact is None else Mode(exact=exact)
+        if annotation is Any:
+            data = plain_json(value)
+            if exact is not None:
+                ANYTHING.check(value, json.loads(data), first)
+            return data
         if self._compiled.has_iterables:
             with suppress(RecursionError):  # which is reported below
                 _fill_iterables(value)
         try:
-            return self._verified(value, to_json(value), _FIRST)
+            return self._verified(value, to_json(value), first)
         except ValueError, TypeError:
-            pass
+            again = first._replace(rewritten=True)
         try:
-            return self._rewritten(value)
+            return self._rewritten(value, again)
         except ValueError, TypeError:
             if not self._compiled.has_marked_forms:
                 raise
-        return self._exact(value, self._compiled.marked_shape)
+        return self._exact(value, self._compiled.marked_shape, again)
 
-    def _completed(self, data: bytes) -> bytes:
+    def _completed(self, data: bytes, exact: Exact | None) -> bytes:
         token = generating.set(generated := Generated({}))
         try:
             value = self.read_json(data)
@@ -217,7 +244,7 @@ class ValueType:
             generating.reset(token)
         if generated.has_new:
             with suppress(ValueError, TypeError):  # its validators may change it a second time
-                return self.write_json(value)
+                return self.write_json(value, exact=exact)
         return data
 
     def read(self, data: bytes) -> Any:
@@ -235,25 +262,25 @@ class ValueType:
             _refuse_guesses(self._compiled.shape, value)
         return value
 
-    def _rewritten(self, value: object) -> bytes:
+    def _rewritten(self, value: object, mode: Mode) -> bytes:
         compiled = self._compiled
         try:
-            return self._exact(value, compiled.shape)
+            return self._exact(value, compiled.shape, mode)
         except ValueError, TypeError:
             with suppress(ValueError, TypeError):
                 data = compiled.adapter.dump_json(
                     value, by_alias=True, round_trip=True, warnings=False
                 )
-                return self._verified(value, to_json(pydantic_core.from_json(data)), _AGAIN)
+                return self._verified(value, to_json(pydantic_core.from_json(data)), mode)
             if compiled.has_iterables:  # a response in place of a provider's message type
                 with suppress(ValueError, TypeError):
-                    return self._verified(value, _without_unset(value, to_json(value)), _AGAIN)
+                    return self._verified(value, _without_unset(value, to_json(value)), mode)
             raise
 
-    def _exact(self, value: object, shape: Shape) -> bytes:
+    def _exact(self, value: object, shape: Shape, mode: Mode) -> bytes:
         try:
             data = plain_json(shape.exact(value))
-            shape.check(value, self.read_json(data), _AGAIN)
+            shape.check(value, self.read_json(data), mode)
         except RecursionError:
             raise FieldError("is circular or nested too deeply: flatten it") from None
         except ValidationError as error:
@@ -273,9 +300,12 @@ class ValueType:
         if marked or generated or compiled.has_iterables:
             reader = compiled.reader(marked=marked, generated=generated)
         try:
-            return reader.validate_json(data or b"null", strict=self._strict)
+            value = reader.validate_json(data or b"null", strict=self._strict)
         except pydantic.ValidationError as error:
             raise ValidationError(_main_problem(error)) from None
+        if compiled.may_be_unset:
+            restore_unset(value, data)
+        return value
 
     def read_with(self, data: bytes, adapt: Adapt) -> Any:
         """Read JSON with an adapted copy of the schema. Raises pydantic's own error."""
