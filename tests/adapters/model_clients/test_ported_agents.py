@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 
@@ -53,9 +54,12 @@ async def test_a_run_cannot_use_a_chat_that_a_resume_would_empty(cluster, use, i
         with suppress(Exception):
             return await ctx.step(tutor.ask, 0) if use == "send" else tutor.chats[0].get_history()
 
-    workers = claiming_as_last_release() if is_spared else nullcontext()
-    with workers, pytest.raises(TaskFailedError, match=LOST):
-        await (await start(cluster, work)).result()
+    with claiming_as_last_release() if is_spared else nullcontext():
+        handle = await start(cluster, work)
+        await cluster.advance(90)
+    task = await cluster.client.tasks.get(handle.task_id)
+    assert re.search(LOST, task.parked if is_spared else task.last_error)
+    assert (task.state.name == "DEAD") != is_spared
     assert sent() == ([1, 3] if is_spared else [1])
 
 
