@@ -299,7 +299,8 @@ def run(
     release = None
     is_default = pin_releases is None and not (reload or registry.version)
     if is_default or pin_releases or dry_run:
-        release = replace(_release(registry, config, module, dry_run), is_default=is_default)
+        release = _release(registry, config, process, module, dry_run)
+        release = replace(release, is_default=is_default)
         if copy_of:
             release = release.named_as_in(folder, copy_of)
     runner = IsolatingRunner(registry, module, folder, kill_after_ms=config.cancel_grace_ms)
@@ -308,7 +309,9 @@ def run(
     )
 
 
-def _release(registry: Registry, config: WorkerConfig, module: str, dry_run: bool) -> OwnRelease:
+def _release(
+    registry: Registry, config: WorkerConfig, process: Process, module: str, dry_run: bool
+) -> OwnRelease:
     try:
         release = own_release(registry, config.queues, module)
         if dry_run:

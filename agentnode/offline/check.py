@@ -331,8 +331,8 @@ class Check:
         except _UNREADABLE as error:
             return _unreadable(error), self.report.dead
         if found.verdict == "continue":
-            error = portable(dead.error).partition("\n")[0]
-            found = Preview("undecided", f"it fits the code, but may fail again with: {error}")
+            cause = portable(dead.error).partition("\n")[0]
+            found = Preview("undecided", f"it fits the code, but may fail again with: {cause}")
         found = await self._with_release(info, found)
         is_stopped = {
             "parked": not self.keep,

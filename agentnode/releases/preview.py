@@ -90,10 +90,3 @@ class Fallbacks:
         if not is_verified:
             return Fallback(changes=changes, obstacle=_NO_KEY)
         return Fallback(changes=changes, unpack=partial(unpack, archive, own))
-
-    def _own_digest(self, modules: tuple[str, ...]) -> str:
-        if modules not in self._digests:
-            self._digests[modules] = ""
-            with suppress(LoadError, OSError):
-                self._digests[modules] = pack(Source(modules).files)[1]
-        return self._digests[modules]

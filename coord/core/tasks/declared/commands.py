@@ -36,7 +36,13 @@ from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
 from coord.core.tasks.declared.catching_up import catch_up
 from coord.core.tasks.declared.conflicts import refuse_other_application
-from coord.core.tasks.declared.records import Catalog, CatalogKey, TaskType, size_of_code, size_of_types
+from coord.core.tasks.declared.records import (
+    Catalog,
+    CatalogKey,
+    TaskType,
+    size_of_code,
+    size_of_types,
+)
 from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerKey, precedence
 from coord.core.tasks.declared.validation import check_type
 from coord.core.tasks.records import task_id_of

@@ -65,7 +65,9 @@ async def review(visit: Visit) -> dict[str, object]:
         task_ids = [one.task_id for one in await _find(visit, REVIEWED + 1, resolvable=True)]
     changes, excluded = await for_each(task_ids[:REVIEWED], visit.client.tasks.preview_resolve)
     groups, paid = alike(changes), await find_paid_steps(visit.client, changes)
-    first = changes and await optional(visit.client.tasks.get(changes[0].task_id, omit_large=True))
+    first = None
+    if changes:
+        first = await optional(visit.client.tasks.get(changes[0].task_id, omit_large=True))
     return {
         "groups": [
             (group, consequences(group[0], rerun=False), consequences(group[0], rerun=True))
