@@ -469,7 +469,8 @@ export type ClaimedTask = Message<"coord.v1.ClaimedTask"> & {
   isBehind: boolean;
 
   /**
-   * Why that release cannot continue the task, if that is known.
+   * Why that release cannot continue the task, if that is known. Without a `release`, why a worker
+   * that pins releases has not pinned it.
    *
    * @generated from field: string release_problem = 602;
    */
