@@ -56,7 +56,8 @@ async def test_a_run_that_does_not_fit_continues_on_its_release_without_being_pa
     old = await site.deploy(shop("brief"), pins=pins)
     task = await site.start()
     await site.deploy(new := shop("warm"))
-    assert await verdicts(site.client, new) == {"behind": 1}
+    # Without the key, the check cannot replay a pinned run with its own code.
+    assert await verdicts(site.client, new) == {"skipped" if pins else "behind": 1}
     assert old in (await site.client.tasks.explain(task)).summary
     assert [one.task_id for one in (await site.client.tasks.search(release=old)).tasks] == [task]
 
@@ -123,7 +124,7 @@ async def test_later_children_keep_that_code_after_they_have_waited(site):
     task = await site.start()
     await site.deploy(new := family("euros", pause_ms=60_000))
     await site.go(task)
-    assert await verdicts(site.client, new) == {"behind": 1, "skipped": 1}
+    assert await verdicts(site.client, new) == {"skipped": 2}
     await site.wait(130)
     assert await site.outcome(task) == ["500 cents", "500 cents"]
 
@@ -245,7 +246,7 @@ async def test_a_dead_run_keeps_its_release_for_a_retry_and_a_fork(site):
     await site.wait(60)
     assert old in await site.stored()
     assert (report := await checked(site.client, new)).is_safe
-    assert report.dead.counts == {"behind": 1}
+    assert report.dead.counts == {"skipped": 1}
 
     settings.clear()
     fork = (await site.client.tasks.fork(task, after=1)).task_id
