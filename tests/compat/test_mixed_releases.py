@@ -11,6 +11,7 @@ import pytest
 from coord.client import Client
 from tests.support.agent_processes import agent
 from tests.support.old_build import NEW
+from tests.support.old_rules import found_at
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
@@ -92,7 +93,8 @@ class Site:
 
 
 @pytest.fixture
-async def site(tmp_path):
+async def site(tmp_path, old, monkeypatch):
+    found_at(monkeypatch, old.level)  # at which both builds continue each other's runs
     async with local_node() as node, Client(node.address, namespace="red") as client:
         yield Site(client, tmp_path)
 
