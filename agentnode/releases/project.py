@@ -18,7 +18,7 @@ from agentnode.base.logs import get_logger
 from agentnode.errors import LoadError
 from agentnode.releases.archive import MAX_FILES, MAX_SOURCE_BYTES
 from agentnode.releases.sensitive import has_secret_name, is_shared, secret_in
-from agentnode.releases.source import Source, is_installed, is_library_root
+from agentnode.releases.source import PROMPT_FOLDERS, Source, is_installed, is_library_root
 from coord.client.files.ignore import Ignore
 from coord.common.textfiles import encoding_of, read_text
 
@@ -118,7 +118,11 @@ class Project:
             return True
         if path.is_relative_to(self._entry_folder) and self._has_own_folder:
             return True
-        return path.name in self._source.names and not (self.is_shared and path.name[0] == ".")
+        if self.is_shared and path.name[0] == ".":
+            return False
+        # The source often computes the name of a prompt, so such a folder is taken whole.
+        folders = path.parent.relative_to(self.top).parts if self.top in path.parents else ()
+        return path.name in self._source.names or any(one in PROMPT_FOLDERS for one in folders)
 
     @cached_property
     def _has_own_folder(self) -> bool:

@@ -16,13 +16,15 @@ _SECRET_NAME: Final = re.compile(
     r"(.*\.)?env(rc)?(?<!^env)|\.env[-_.].*|\.(npmrc|pypirc|pgpass|ssh|aws|kube|docker|gnupg)"
     r"|[._]netrc|\.(azure|boto|s3cfg|my\.cnf|terraformrc|.*_history)|cookies\.txt"
     r"|.*\.(key|token|p12|pfx|jks|keystore|ppk|kdbx|(env|tfstate|tfvars)(~|\.bak|\.backup|\.old)?)"
-    r"|((api|access|auth|db|private|secret)|.*[-_](api)?)?(key|token|password)(\.txt)?"
+    r"|((api|access|auth|db|private|secret)[-_]?|.*[-_]api[-_]?)?(key|token|password)(\.txt)?"
     r"|client_secret.*\.json|\.htpasswd|\.dev\.vars|kubeconfig"
     r"|\.\..*"  # Kubernetes keeps the files of a mounted Secret in such a folder
     r"|(?!.*\.(py|sh|js|ts|sql)$)(.*[-_.])?"
     r"((secret|credential)s?(\..*)?|((api|access)?key|token)s?\.\w+|passwords\.(txt|csv|json))",
     re.IGNORECASE,
 )
+# A prompt may have such a name too, as in reset_password.txt.
+_AMBIGUOUS_NAME: Final = re.compile(r".*[-_](key|token|password)(\.txt)?", re.IGNORECASE)
 _PRIVATE_KEY: Final = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\s|\\[rn])")
 # Placeholders and the names of variables rarely have both letters and digits at this length.
 _RANDOM: Final = r"(?=[\w+/-]{0,40}\d)(?=[\w+/-]{0,40}[A-Za-z])[\w+/-]{24}"
@@ -50,6 +52,8 @@ def secret_in(path: Path) -> str:
     text = data.decode(encoding_of(data), "replace")
     if _PRIVATE_KEY.search(text):
         return "private key"
+    if _AMBIGUOUS_NAME.fullmatch(path.name) and len(text.split(maxsplit=1)) < 2:
+        return "its name suggests a secret"
     if any(re.search(one, text, re.ASCII) for one in _CREDENTIALS):
         return "it seems to contain a credential"
     text = text.lower()

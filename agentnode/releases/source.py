@@ -28,7 +28,7 @@ _OWN_PACKAGES: Final = frozenset({"agentnode", "coord"})
 _NOT_LIBRARIES: Final = _OWN_PACKAGES | sys.stdlib_module_names
 _MAIN: Final = ("__main__", "__mp_main__")
 _SKIPPED_FOLDERS: Final = frozenset({"__pycache__", "node_modules", "test", "tests"})
-_PROMPT_FOLDERS: Final = ("prompts", "templates")
+PROMPT_FOLDERS: Final = ("prompts", "templates")
 _TEXT: Final = r"\.(txt|md|html|xml|json|toml|ya?ml)"
 _TEMPLATE: Final = r"\.(j2|jinja2?|mustache|prompt|tmpl)"
 _PROMPT: Final = re.compile(rf"(.*[-_.])?prompts?{_TEXT}|.*{_TEMPLATE}", re.IGNORECASE)
@@ -211,7 +211,7 @@ class Source:
 
 
 def _prompts_below(folder: Path) -> Iterator[Path]:
-    found = (one for name in _PROMPT_FOLDERS for one in _walk(folder / name))
+    found = (one for name in PROMPT_FOLDERS for one in _walk(folder / name))
     return (one for one in found if _IN_PROMPT_FOLDER.fullmatch(one.name))
 
 

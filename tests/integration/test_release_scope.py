@@ -118,6 +118,17 @@ def test_a_large_repository_gives_the_entry_folder_and_what_it_imports(tmp_path)
     assert "The largest are shop/terms.md" in refused.stderr
 
 
+def test_a_narrowed_release_has_the_prompts_that_the_source_reaches(tmp_path):
+    prompts = {"prompts/reset_password.txt": "Help the user.", "prompts/refresh_token/a.md": "Hi"}
+    source = f"{MINIMAL}path = lambda name: f'prompts/{{name}}'"
+    secret = {"prompts/github_token.txt": "hunter2\n"}
+    write(tmp_path, {"src/app.py": source, **prompts, **secret})
+    (tmp_path / "archive.txt").write_bytes(b" " * MAX_SOURCE_BYTES)
+    git(tmp_path, "init")
+    git(tmp_path, "add", ".")
+    assert files_in(dry_run(tmp_path, "src/app.py")) == {"src/app.py", *prompts}
+
+
 @pytest.mark.parametrize("variable", ["HOME", "TMPDIR"])
 @pytest.mark.parametrize("place", ["", "shop/"])
 def test_a_shared_folder_is_not_the_project(tmp_path, variable, place):
