@@ -120,7 +120,8 @@ class AgentPlugin(WorkerPlugin):
     def _start(self, worker: Worker, folder: Path) -> subprocess.Popen[bytes]:
         (folder / "app").mkdir()
         self._bundle.unpack(str(folder / "app"))
-        replaced = (*SECRET_VARIABLES, NAMESPACE_VARIABLE)
+        # Dask's nanny sets a hash seed of its own, which other workers would not share.
+        replaced = (*SECRET_VARIABLES, NAMESPACE_VARIABLE, "PYTHONHASHSEED")
         env = {name: value for name, value in os.environ.items() if name not in replaced}
         env |= {**self._env, REASON_FILE_VARIABLE: str(folder / "reason")}
         if self._credentials:
