@@ -9,6 +9,7 @@ from coord.client import (
     StartedWorkflow,
     SubmittedTask,
     WorkflowEvent,
+    WorkflowExplanation,
     WorkflowState,
 )
 from tests.support.cli import Cli
@@ -45,6 +46,7 @@ def test_a_task_is_forked(cli: Cli) -> None:
 def test_a_redrive_says_that_there_is_nothing_to_resume(cli: Cli) -> None:
     ended = workflow(state=WorkflowState.CANCELLED)
     cli.client.replies |= {"workflows.redrive": 0, "workflows.get": ended}
+    cli.client.replies["workflows.explain"] = WorkflowExplanation(ended.state, "", ())
     assert "r1 is cancelled, so there is nothing to resume" in cli("workflow", "redrive", "r1").out
 
 

@@ -65,7 +65,7 @@ def test_the_nodes_know_the_hash_of_the_administrators_token(files: ClusterFiles
 def test_secrets_are_for_their_owner_only(files: ClusterFiles) -> None:
     assert files.directory.stat().st_mode & 0o077 == 0
     secret = [*files.directory.rglob("*.key"), files.credentials, files.certify_user("ann")]
-    assert len(secret) == 7
+    assert len(secret) == 8
     assert all(file.stat().st_mode & 0o077 == 0 for file in secret)
 
 

@@ -14,6 +14,12 @@ from tests.support.deployments import check_state, checked_cluster
 from tests.support.old_rules import found_at
 
 
+@pytest.fixture(autouse=True)
+def program(monkeypatch):
+    """The program's name identifies the application, and a process of pytest-xdist has none."""
+    monkeypatch.setattr("__main__.__file__", "app.py", raising=False)
+
+
 @pytest.fixture
 async def cluster():
     async with checked_cluster() as running:
