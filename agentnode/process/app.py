@@ -68,7 +68,7 @@ async def serve(
     stop them, and their tasks have been given back. `on_start` receives the worker before it
     runs. With `debug`, it keeps its tasks however long it is paused. With `idle_ms`, it stops
     after that long without a task. If it is `retirable`, SIGUSR1 drains it without a time limit.
-    With a `release`, it keeps releases. It raises what `Worker.run` raises."""
+    With a `release`, it pins releases. It raises what `Worker.run` raises."""
     config = config if release is None else release.named_in(config)
     # A lease ends with its session at the latest, so the session must not be the shorter one.
     session_ttl_ms = max(config.lease_ttl_ms, _SESSION_TTL_MS)

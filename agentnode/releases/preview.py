@@ -63,7 +63,8 @@ class Fallbacks:
                 return Fallback("an operator has retired it")
             stored, keys = await download(self._client, release), self._keys()
             archive = verified(stored, release, keys) if keys else unverified(stored, release)
-            return self._compare(archive, is_verified=bool(keys))._replace(pinned=archive.manifest)
+            found = await self._compare(archive, is_verified=bool(keys))
+            return found._replace(pinned=archive.manifest)
         except (UnusableError, PermissionDeniedError) as error:
             return Fallback(str(error))
 
@@ -72,13 +73,13 @@ class Fallbacks:
             return find_keys(self._client.endpoints, self._client._discovery.access.origin)
         return []
 
-    def _compare(self, archive: Archive, *, is_verified: bool) -> Fallback:
+    async def _compare(self, archive: Archive, *, is_verified: bool) -> Fallback:
         """Compare a release with the local source and libraries."""
         old = archive.manifest
         changes = ", ".join(old.changed_libraries())
         try:
             entry = self._entry or old.entry
-            own = own_release(self._registry, old.queues, entry)
+            own = await asyncio.to_thread(own_release, self._registry, old.queues, entry)
             local = own.archive.manifest
             if old.is_pinned and (local.files, local.digest) == (old.files, old.digest):
                 own.follow_paths()

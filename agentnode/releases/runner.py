@@ -95,7 +95,7 @@ class ReleaseRunner:
                 raise
             raise WorkerRefusedError(
                 f"the worker could not store its release: {error}. Give it the `worker` role, or"
-                " turn pinning off with --no-pin-releases"
+                " turn pinning off with --no-pin-releases or pin_releases=False"
             ) from error
         self._log.info("release stored", release=self._own.archive.manifest.name)
         self._store.offer = worker._offer.add_types
@@ -184,7 +184,7 @@ class ReleaseRunner:
         reason = ending.reason.partition(". ")[0]
         if ending.cause != ReturnCause.LOST_LOCK:
             reason = (
-                "the run does not fit it either, so a setting or a file outside the release may"
+                "the run does not fit it, so a setting or a file outside the release may"
                 f" have changed ({reason})"
             )
         return _leaves(_cut(reason, _MAX_PROBLEM_CHARS))

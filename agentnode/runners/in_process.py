@@ -324,10 +324,12 @@ def _check_state(handler: Handler, run: Run, given: Input) -> None:
     the arguments from a task function."""
     if not isinstance(given, Payload):
         return
+    remedy = ""
     if run.history.restart is not None:
         what = f"the stored state of {handler.name!r}"
     elif is_declared(given.data) and not run.is_spared:
         what = f"the arguments of {handler.name!r}"
+        remedy = ", so start a worker with the submitter's version of the code"
     else:
         return
     try:
@@ -335,8 +337,8 @@ def _check_state(handler: Handler, run: Run, given: Input) -> None:
     except Exception as error:  # a user's validator may raise anything
         problem = text_of(error) if isinstance(error, ValueError) else repr(error)
         raise PayloadMismatchError(f"the code cannot read {what}: {problem}") from None
-    if fields and not may_drop(run, fields, what):
-        raise PayloadMismatchError(would_drop(fields, what))
+    if fields and not may_drop(run, fields, what + remedy):
+        raise PayloadMismatchError(would_drop(fields, what + remedy))
 
 
 def _reading(

@@ -44,7 +44,7 @@ class Deployment:
 
 @dataclass(frozen=True, slots=True)
 class KeptRelease:
-    """A copy of an application's source, which a worker that pins or keeps releases has stored.
+    """A copy of an application's source, which a worker that pins releases has stored.
     `workers` counts those whose own code it is. `runs` counts the tasks and workflows that may
     still need it, because they are unfinished or can be retried."""
 

@@ -131,7 +131,7 @@ class Deployments:
     async def releases(
         self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[KeptRelease]:
-        """Return the kept releases that have workers or runs, sorted by name."""
+        """Return the releases that have workers or runs, sorted by name."""
         request = pb.ListDeploymentsRequest()
         reply = await self._core.read(LIST_DEPLOYMENTS, request, timeout_ms, stale=stale)
         return [KeptRelease(one.name, one.workers, one.runs, one.retired) for one in reply.releases]

@@ -200,7 +200,7 @@ class ClaimedTask(NamedTuple):
     release: str = ""  # for a worker that pins: the task's release, unless it is the worker's own
     is_behind: bool = False  # the worker must run the task with that release
     release_problem: str = ""  # why that release cannot continue the task, if that is known
-    is_bound: bool = False  # that release has created the task, so newer code must not run it
+    is_bound: bool = False  # the task is pinned to that release, so newer code must not run it
     under_lock: bool = False  # a caller's lock waits for this attempt if it is interrupted
     has_retry_policy: bool = False  # it was given a retry option, even one that is the default
 
@@ -321,7 +321,7 @@ class Task:
     merged_into: str = ""
     """The later task of its debounced burst that has replaced this one, if any."""
     release: str = ""
-    """The kept release that the task has last run with, or that of its parent, if any."""
+    """The release that the task has last run with, or that of its parent, if any."""
     stop_error: str = ""
     """Set if a worker has given up waiting for interrupted work, which may have outlived a lock."""
     paused_by: str = ""

@@ -62,7 +62,7 @@ class DeploymentsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Retire(self, request, context):
-        """Keeps workers from starting a kept release. Its runs are parked unless newer code fits them.
+        """Keeps workers from starting a release. Its runs are parked unless newer code fits them.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -32,16 +32,14 @@ _RELEASE_COLUMNS: Final = ("release", "state", "workers", "runs")
 _ORIGIN_COLUMNS: Final = ("deployed", "commit")
 _POLL_S: Final = 0.2
 
-app = group(
-    "deployment", "Application versions and kept releases: inspect, roll out and roll back."
-)
+app = group("deployment", "Application versions and releases: inspect, roll out and roll back.")
 
 Version = Annotated[
     str, typer.Argument(metavar="VERSION", help="Application version, as in Agent(version=...).")
 ]
 Release = Annotated[
     str,
-    typer.Argument(metavar="RELEASE", help="Kept release, as `coord deployment list` shows it."),
+    typer.Argument(metavar="RELEASE", help="Release, as `coord deployment list` shows it."),
 ]
 
 
@@ -49,7 +47,7 @@ Release = Annotated[
 async def list_deployments(
     cli: Remote, stale: HoweverOld = False, max_stale_ms: AtMost = None
 ) -> None:
-    """List the versions and the kept releases, with their workers and their unfinished work."""
+    """List the versions and the releases, with their workers and their unfinished work."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         found = await client.deployments.list(stale=allowed)
@@ -67,7 +65,7 @@ async def runs(
         int, whole("--limit", low=1, high=1_000_000, help="Maximum number of tasks to list.")
     ] = 100,
 ) -> None:
-    """List the tasks that may still need a kept release, newest first."""
+    """List the tasks that may still need a release, newest first."""
     found, before = list[Task](), ""
     async with cli.client() as client:
         while len(found) <= limit:

@@ -63,7 +63,8 @@ class LatestRetry(NamedTuple):
             return f"It was already on the current release, {self.release}."
         return (
             f"It has moved from release {self.former} to {self.release}, and will be parked if it"
-            " does not fit that code."
+            " does not fit that code. It keeps its recorded results, even if that code gives them"
+            " another meaning."
         )
 
 
@@ -244,7 +245,7 @@ class _Mover:
             options = (("--unpin", True), ("--task", task.task_id))
             raise self._denied or FailedPreconditionError(
                 f"task {task.task_id} has no current release, so nothing was changed. Start a"
-                f" worker with --pin-releases for {task.type!a} in queue {task.spec.queue!a}, or"
+                f" worker that pins releases for {task.type!a} in queue {task.spec.queue!a}, or"
                 f" unpin the run with {cited('coord deployment move', task.release, *options)},"
                 " and try again",
                 "VERSION_NOT_FOUND",

@@ -66,7 +66,7 @@ class Deployments:
     def releases(
         self, *, stale: Stale | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[KeptRelease]:
-        """Return the kept releases that have workers or runs, sorted by name."""
+        """Return the releases that have workers or runs, sorted by name."""
         return self._loop.run(self._inner.releases(stale=stale, timeout_ms=timeout_ms))
 
     def retire(

@@ -444,7 +444,7 @@ class Tasks:
         is part of the last error, ignoring case, and `since_unix_ms` the earliest submission time.
         A page can be short or empty although the search continues. `parked` matches parked tasks
         and, if `states` has CLAIMED, those that a worker is trying again. `release` matches the
-        tasks that may still need a kept release."""
+        tasks that may still need a release."""
         return self._loop.run(
             self._inner.search(
                 queue,

@@ -50,6 +50,7 @@ async def parked_on_old_worker(cluster, kind=New, request=REQUEST, style="single
     await cluster.advance(5)
     reason = (await cluster.client.tasks.get(handle.task_id)).parked
     assert "would drop the field 'dry_run' of the arguments of 'purge'" in reason
+    assert "start a worker" in (await cluster.client.tasks.explain(handle.task_id)).summary
     return handle
 
 

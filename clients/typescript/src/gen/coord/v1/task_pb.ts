@@ -455,7 +455,7 @@ export type ClaimedTask = Message<"coord.v1.ClaimedTask"> & {
   hasHardBudgets: boolean;
 
   /**
-   * For a worker that keeps releases: the task's release, unless that is the worker's own.
+   * For a worker that pins releases: the task's release, unless that is the worker's own.
    *
    * @generated from field: string release = 600;
    */
@@ -1243,7 +1243,7 @@ export type TaskInfo = Message<"coord.v1.TaskInfo"> & {
   errorCause: string;
 
   /**
-   * The kept release that the task has last run with, or that of its parent; empty = none.
+   * The release that the task has last run with, or that of its parent; empty = none.
    *
    * @generated from field: string release = 600;
    */
