@@ -131,6 +131,7 @@ READY = "leases are renewed by a separate process"
 async def client(tmp_path: Path) -> AsyncIterator[Client]:
     (tmp_path / "handlers.py").write_text(HANDLERS)
     (tmp_path / "command.py").write_text(COMMAND)
+    (tmp_path / ".coordignore").write_text("started-*\npayments\n")  # so a restart is no deploy
     async with local_node() as node, Client(node.address) as opened:
         yield opened
 

@@ -29,7 +29,8 @@ class Middleware(Feature):
 
     def carry(self, op):
         if not op.task_id:
-            op.baggage["id"] = str(next(self.ids))
+            # A cached result serves only requests with equal baggage.
+            op.baggage["id"] = "shared" if self.trial.has("cache") else str(next(self.ids))
         else:
             self.requests.append((op.task_id, op.baggage.get("id")))
         yield
