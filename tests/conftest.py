@@ -85,6 +85,12 @@ def session_options(
         yield
 
 
+@pytest.fixture
+def named_program(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The program's name identifies an application, and a process of pytest-xdist has none."""
+    monkeypatch.setattr("__main__.__file__", "app.py", raising=False)
+
+
 @pytest.fixture(autouse=True)
 def process_as_it_was() -> Iterator[None]:
     """Undo what commands do to their process when a test runs them in this one. The order of the

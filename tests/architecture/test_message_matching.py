@@ -72,7 +72,6 @@ LOOKUPS = {
 # Names, stored formats and file contents that only look like English.
 NOT_MESSAGES = {
     "agentnode.hosting.namesakes": "are_namesakes",
-    "agentnode.releases.project": "_objection_to_content",
     "agentnode.replay.reader.arguments": "watch",
     "agentnode.replay.reader.past": "kept_pairs",
     "agentnode.replay.strict.judge": "difference",

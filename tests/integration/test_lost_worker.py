@@ -339,7 +339,10 @@ async def test_a_forked_child_neither_hides_nor_survives_a_crash(client, tmp_pat
         ("supervisor", "command"),
     ],
 )
-async def test_the_worker_role_suffices_to_release_tasks(tmp_path, survivor, kind) -> None:
+async def test_the_worker_role_suffices_to_release_tasks(
+    tmp_path, monkeypatch, survivor, kind
+) -> None:
+    monkeypatch.setenv("COORD_RELEASE_KEY", "a key for tests only")
     async with secured_endpoint(tmp_path / "cluster") as admin:
         await admin.auth.put_user("al", roles=["worker"])
         token = await admin.auth.create_token(user="al")

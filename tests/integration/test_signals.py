@@ -152,10 +152,10 @@ class Site:
         (folder / "ledger").touch()
 
     @asynccontextmanager
-    async def worker(self, host):
+    async def worker(self, host, *options):
         environment = {**os.environ, "COORD_ENDPOINTS": self.client.endpoints[0]}
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, *HOSTS[host]),
+            *(sys.executable, *HOSTS[host], *options),
             cwd=self.folder,
             env=environment,
             stdin=subprocess.DEVNULL,
@@ -212,7 +212,8 @@ def words(results):
     [("run", signal.SIGINT), ("serve", signal.SIGTERM), ("script", signal.SIGINT)],
 )
 async def test_a_signal_to_the_group_records_no_half_outcome(site, host, number, monkeypatch):
-    async with site.worker(host) as first:
+    options = ["--no-pin-releases"] if host == "run" else []  # `serve` continues the runs
+    async with site.worker(host, *options) as first:
         ids = await site.start(IN_THE_GROUP)
         os.killpg(first.pid, number)
         await asyncio.wait_for(first.wait(), 30)

@@ -12,13 +12,9 @@ from coord.client import Breaker, LimitBudget, Rate
 from tests.support.deployments import check_state, checked_cluster
 from tests.support.old_rules import found_at
 
+pytestmark = pytest.mark.usefixtures("named_program")
+
 RATE, BUDGET = "default/ask", "answer/budget"
-
-
-@pytest.fixture(autouse=True)
-def program(monkeypatch):
-    """The program's name identifies the application, and a process of pytest-xdist has none."""
-    monkeypatch.setattr("__main__.__file__", "app.py", raising=False)
 
 
 @pytest.fixture

@@ -255,6 +255,7 @@ async def test_one_program_serves_several_queues(cluster, kind):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("named_program")
 async def test_check_and_doctor_list_the_data_of_a_removed_declaration(app):
     assert await unowned_data(app.client) == []
     await app.workers.stop()

@@ -13,11 +13,7 @@ from coord.client.owned.unowned import unowned_data
 from tests.support.deployments import check_state, checked_cluster
 from tests.support.old_rules import found_at
 
-
-@pytest.fixture(autouse=True)
-def program(monkeypatch):
-    """The program's name identifies the application, and a process of pytest-xdist has none."""
-    monkeypatch.setattr("__main__.__file__", "app.py", raising=False)
+pytestmark = pytest.mark.usefixtures("named_program")
 
 
 @pytest.fixture
