@@ -16,6 +16,8 @@ from tests.edit_search.oracle.trial import Case
 from tests.edit_search.oracle.world import Service
 from tests.support.old_build import LAST_COMMIT, ROOT, extract, why_missing
 
+pytestmark = pytest.mark.timeout(600)
+
 CORRECTED = {"a renamed field loses its value", "a timeout loses finished results"}
 FAULTY = sorted(KNOWN_FAULTS.keys() - CORRECTED)
 
@@ -47,7 +49,9 @@ def on_release(tmp_path_factory):
     if why := why_missing(LAST_COMMIT):
         pytest.skip(why)
     release = extract(LAST_COMMIT, tmp_path_factory.mktemp("release"))
-    return json.loads(release.run("-c", JUDGE_THE_RELEASE, *FAULTY).splitlines()[-1])
+    # It only computes, and at a low priority, so a busy machine stretches it many times over.
+    printed = release.run("-c", JUDGE_THE_RELEASE, *FAULTY, timeout_s=540)
+    return json.loads(printed.splitlines()[-1])
 
 
 @pytest.mark.slow
