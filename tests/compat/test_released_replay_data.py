@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from pathlib import Path
 
 import pytest
 
+from agentnode.replay.strict.gate import Gate
 from coord.client import Client
 from tests.compat.in_flight import install_in
 from tests.compat.in_flight_replay import finish, reopened
@@ -99,6 +101,21 @@ async def test_the_runs_of_all_values_finish_as_on_the_release(tmp_path: Path, p
     await check_runs_finish(tmp_path, python, "values")
 
 
+@pytest.fixture
+def busy_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Block the loop once, for longer than the timeout around a call whose replay has to wait."""
+    watch, left = Gate._watch, {("shapes-strict", "repeat_after_wait_for")}
+
+    def watch_late(gate: Gate) -> None:
+        watch(gate)
+        if (run := (gate._run.held.claim.queue, gate._run.held.claim.type)) in left:
+            left.remove(run)
+            asyncio.get_running_loop().call_soon(time.sleep, 2.2)
+
+    monkeypatch.setattr(Gate, "_watch", watch_late)
+
+
+@pytest.mark.usefixtures("busy_loop")
 @pytest.mark.parametrize(
     "python",
     [pytest.param("3.11", marks=pytest.mark.slow), pytest.param("3.15", marks=pytest.mark.long)],

@@ -158,7 +158,16 @@ class Gate:
                 self._let_in(visit)
             else:
                 visit.judge.hold(visit)
+                if self._branches.alone and not self._branches.thread:
+                    asyncio.get_running_loop().call_soon(self._pair_at_once, visit)
         await self.wait(visit)
+
+    def _pair_at_once(self, visit: Visit) -> None:
+        """No other branch can reach the awaited record, and on a busy loop the timeout around this
+        call would fire before the first poll."""
+        with self._lock:
+            if visit in self._waiting and visit.judge and (record := visit.judge.awaited()):
+                self._pair_in_order(visit.judge, record, [visit])
 
     async def wait(self, visit: Visit) -> None:
         """Wait for a call's turn. For a call that the judge does not hold, that never comes, and
