@@ -10,7 +10,7 @@ from typing import Any
 import grpc.aio
 from google.rpc import error_details_pb2, status_pb2
 
-from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.node.rpc.server import RpcServer, ServerSettings
 from coord.node.rpc.streams.work import WorkStreams
 from coord.pb import (
@@ -159,6 +159,9 @@ async def local_node(
     address = f"127.0.0.1:{server.port}" if port is None else port.address
     if not follower:
         await replicator.start()
+    # Its health is NOT_SERVING until it has raised its level, and noticed that.
+    while port is None and level >= LOWEST_LEVEL and not server.leadership.has_caught_up:
+        await server.leadership.wait_for_change(1)
     async with aio_channel(address) as channel:
         try:
             yield LocalNode(server, replicator, Stubs(channel), address)
