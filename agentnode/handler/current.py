@@ -13,7 +13,7 @@ from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.replay.execution.run import Run
 from coord.client.primitives.observers import on_grant
 from coord.client.serializer.doubts import on_doubt
-from coord.client.serializer.unset import ignores_unset
+from coord.client.spared import in_spared_run
 
 current_handler: ContextVar[AsyncTaskContext | TaskContext | None] = ContextVar(
     "context", default=None
@@ -37,7 +37,7 @@ def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
     on_doubt.set(
         None if context._run.has_legacy_journal else partial(_stop_for_doubt, context._run)
     )
-    ignores_unset.set(context._run.is_spared)
+    in_spared_run.set(context._run.is_spared)
     if not has_run_handlers.is_set():
         has_run_handlers.set()
 

@@ -164,8 +164,9 @@ class Locks(Primitive):
         within `wait_ms`.
 
         Losing the lock does not interrupt the block, so check `grant.lost` and pass
-        `grant.fencing_token` to the protected resource. The lock is released on exit, including on
-        cancellation.
+        `grant.fencing_token` to the protected resource. A block that has never checked `grant.lost`
+        raises StaleFencingTokenError at its end if the lock was lost. The lock is released on exit,
+        including on cancellation.
         """
         wait_ms = to_ms(wait_ms)
         grant = await self.acquire(
@@ -225,7 +226,7 @@ class Locks(Primitive):
                 else:
                     await stack.enter_async_context(self._grants.holding(grant, timeout_ms))
             for name, grant in grants.items():
-                if grant.lost.is_set():
+                if grant.lost.has_ended():
                     raise not_acquired(f"lock {name!r} was lost while waiting for the others")
             for grant in earlier:
                 await stack.enter_async_context(self._grants.holding(grant, timeout_ms))
@@ -243,14 +244,16 @@ class _AnyLost(LostEvent):
     def __init__(self, events: list[LostEvent]) -> None:
         super().__init__(lambda: min(one.until_s for one in events), asyncio.get_running_loop())
         self._events = events
-        self._waits = [asyncio.ensure_future(one.wait()) for one in events]
+        self._waits = [asyncio.ensure_future(one.ended()) for one in events]
         for wait in self._waits:
             wait.add_done_callback(lambda _: self.set())
 
-    def is_set(self) -> bool:
-        return super().is_set() or any(one.is_set() for one in self._events)
+    def has_ended(self) -> bool:
+        return super().has_ended() or any(one.has_ended() for one in self._events)
 
     def end(self) -> None:
+        for one in self._events:
+            one.is_watched |= self.is_watched
         self.set()
         for wait in self._waits:
             wait.cancel()

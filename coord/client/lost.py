@@ -17,7 +17,10 @@ from coord.common import clock
 class LostEvent(asyncio.Event):
     """The `lost` event of a lock, which is certainly held until `until_s` on the monotonic clock.
     `is_set` is thread-safe, and stays true once it has returned true: `told` records that it
-    answered from the clock, and code that would extend the time must then set the event instead."""
+    answered from the clock, and code that would extend the time must then set the event instead.
+
+    `is_watched` records that the holder's code has called `is_set` or `wait`. The client and the
+    worker therefore call `has_ended` and `ended`."""
 
     def __init__(
         self,
@@ -27,6 +30,7 @@ class LostEvent(asyncio.Event):
         super().__init__()
         self._home = loop
         self.told = False
+        self.is_watched = False
         self._until_s = until_s
 
     @property
@@ -35,14 +39,22 @@ class LostEvent(asyncio.Event):
         return self._until_s()
 
     def is_set(self) -> bool:
+        self.is_watched = True
+        return self.has_ended()
+
+    async def wait(self) -> Literal[True]:
+        self.is_watched = True
+        return await self.ended()
+
+    def has_ended(self) -> bool:
         if self.told or super().is_set():
             return True
         if clock.now_s() >= self._until_s():
             self.told = True
         return self.told
 
-    async def wait(self) -> Literal[True]:
-        if self.is_set():
+    async def ended(self) -> Literal[True]:
+        if self.has_ended():
             self.set()
             return True
         return await super().wait()

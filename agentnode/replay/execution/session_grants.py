@@ -85,7 +85,7 @@ class SessionGrants:
         is_helper = threading.get_ident() != run.branches.thread
         may_be_in_step = step is None and run.is_in_step()
         grant = _Grant(acquired, step, task, is_helper and (acquired.in_block or may_be_in_step))
-        _inherited.set((*(one for one in _inherited.get() if not one.is_set()), acquired.lost))
+        _inherited.set((*(one for one in _inherited.get() if not one.has_ended()), acquired.lost))
         with self._lock:
             self.held = (*_live(self.held), grant)
 
@@ -139,7 +139,7 @@ class SessionGrants:
 
 
 def _live(grants: tuple[_Grant, ...]) -> tuple[_Grant, ...]:
-    return tuple(one for one in grants if not one.acquired.lost.is_set())
+    return tuple(one for one in grants if not one.acquired.lost.has_ended())
 
 
 def _is_inside(scope: Scope | None, step: Scope) -> bool:

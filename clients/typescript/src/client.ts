@@ -3,7 +3,7 @@
 import { upload } from "./blobs.js";
 import type { Context, Task } from "./context.js";
 import { type Access, type ClientOptions, accessOf } from "./credentials.js";
-import { type Lock, type LockGrant, type Waiters, acquire } from "./lock.js";
+import { type Held, type Lock, type LockGrant, type Waiters, acquire } from "./lock.js";
 import { findTask } from "./outcome.js";
 import * as pb from "./protocol.js";
 import { Run } from "./run.js";
@@ -24,7 +24,7 @@ export class Client {
   /** @internal */
   readonly access: () => Access; // a function, so that logging a client does not show its token
   readonly #sessions: Sessions;
-  readonly #locks = new Set<Lock>();
+  readonly #locks = new Set<Held>();
   readonly #waiters: Waiters = { sessions: new Set(), isClosed: false };
 
   /** Connects when the first request is made. */
@@ -75,10 +75,10 @@ export class Client {
     name: string,
     { waitMs = Infinity, ttlMs = 15_000 }: { waitMs?: number; ttlMs?: number } = {},
   ): Promise<Lock> {
-    const lock = await acquire(this.#sessions.transport, this.#waiters, name, waitMs, ttlMs);
-    if (!lock.abortSignal.aborted) this.#locks.add(lock);
-    lock.abortSignal.addEventListener("abort", () => this.#locks.delete(lock));
-    return lock;
+    const held = await acquire(this.#sessions.transport, this.#waiters, name, waitMs, ttlMs);
+    if (!held.signal.aborted) this.#locks.add(held);
+    held.signal.addEventListener("abort", () => this.#locks.delete(held));
+    return held.lock;
   }
 
   async get(key: string): Promise<{ value: Buffer; revision: bigint } | undefined> {
@@ -104,7 +104,7 @@ export class Client {
   async close(): Promise<void> {
     this.#waiters.isClosed = true;
     const closing = [...this.#waiters.sessions].map((session) => session.close());
-    await Promise.all([this.#sessions.close(), ...closing, ...[...this.#locks].map((lock) => lock.release())]);
+    await Promise.all([this.#sessions.close(), ...closing, ...[...this.#locks].map((held) => held.end())]);
     this.#sessions.transport.close();
   }
 

@@ -16,7 +16,18 @@ export interface Lock {
   readonly fencingToken: bigint;
   /** Fires when the lock is released, is lost, or can no longer be confirmed. */
   readonly abortSignal: AbortSignal;
+  /** Rejects with `LOCK_NOT_HELD` if the lock was lost, unless your code has read `abortSignal`. */
   release(): Promise<void>;
+}
+
+/**
+ * A lock, with the SDK's own means to watch and end it.
+ * @internal
+ */
+export interface Held {
+  readonly lock: Lock;
+  readonly signal: AbortSignal;
+  end(): Promise<void>;
 }
 
 /** The lock of a run, inside a block of `ctx.lock`. */
@@ -35,6 +46,7 @@ export interface LockOptions {
 }
 
 const MAX_WAIT_MS = 60_000;
+const CONFIRM_TIMEOUT_MS = 500;
 const warned = new Set<string>(); // task names
 
 /**
@@ -73,7 +85,7 @@ export async function acquire(
   name: string,
   waitMs: number,
   ttlMs: number,
-): Promise<Lock> {
+): Promise<Held> {
   const scope = currentScope();
   const deadline = performance.now() + waitMs;
   const session = await Session.open(transport, { ttlMs });
@@ -92,15 +104,16 @@ export async function acquire(
       );
       checkOpen();
       if (!acquired) continue;
-      const lock = within(undefined, () => hold(session, name, fencingToken, ttlMs));
+      const held = within(undefined, () => hold(session, name, fencingToken, ttlMs, !!scope?.owner.claim.isSpared));
+      const { lock, signal } = held;
       scope?.owner.sessionLocks.set(lock, scope.step);
-      lock.abortSignal.addEventListener("abort", () => scope?.owner.sessionLocks.delete(lock));
+      signal.addEventListener("abort", () => scope?.owner.sessionLocks.delete(lock));
       if (scope && !scope.step) {
         // A handler that is suspended or has lost its task never reaches its `finally`.
-        if (scope.owner.isOver) await lock.release();
-        else scope.owner.abortSignal.addEventListener("abort", () => void lock.release(), { signal: lock.abortSignal });
+        if (scope.owner.isOver) await held.end();
+        else scope.owner.abortSignal.addEventListener("abort", () => void held.end(), { signal });
       }
-      return lock;
+      return held;
     } while (performance.now() < deadline);
     throw new TimeoutError(`lock "${name}" was not free within ${waitMs} ms`);
   } catch (error) {
@@ -112,12 +125,14 @@ export async function acquire(
   }
 }
 
-function hold(session: Session, name: string, fencingToken: bigint, ttlMs: number): Lock {
+function hold(session: Session, name: string, fencingToken: bigint, ttlMs: number, isSpared: boolean): Held {
   const controller = new AbortController();
-  const end = (why: string) => {
+  let [isLost, isWatched] = [false, isSpared];
+  const end = (why = "") => {
+    isLost ||= !!why && !controller.signal.aborted;
     clearInterval(checks);
     clearTimeout(expiry);
-    controller.abort(new CoordError("LOCK_NOT_HELD", `lock "${name}" ${why}`));
+    controller.abort(new CoordError("LOCK_NOT_HELD", `lock "${name}" ${why || "was released"}`));
     return session.close();
   };
   const expireIn = (ms: number) => setTimeout(() => void end("could not be renewed in time"), ms).unref();
@@ -136,5 +151,29 @@ function hold(session: Session, name: string, fencingToken: bigint, ttlMs: numbe
     () => void check().catch(() => (session.hasEnded ? end("was lost") : undefined)),
     ttlMs / 4,
   ).unref();
-  return { name, fencingToken, abortSignal: controller.signal, release: () => end("was released") };
+  const release = async () => {
+    if (!isWatched && !controller.signal.aborted) {
+      const reply = await session.transport
+        .call(pb.Locks.method.get, { name }, { timeoutMs: CONFIRM_TIMEOUT_MS })
+        .catch(() => undefined); // in an outage, the timer of the TTL decides
+      if (reply && reply.lock?.fencingToken !== fencingToken) await end("was lost");
+    }
+    await end();
+    if (!isLost || isWatched) return;
+    throw new CoordError(
+      "LOCK_NOT_HELD",
+      `lock "${name}" was lost before its release, so another holder may have run at the same time. Pass the lock ` +
+        "as the fence of your writes, and watch its abortSignal to handle a loss yourself",
+    );
+  };
+  const lock = {
+    name,
+    fencingToken,
+    release,
+    get abortSignal() {
+      isWatched = true;
+      return controller.signal;
+    },
+  };
+  return { lock, signal: controller.signal, end: () => end() };
 }

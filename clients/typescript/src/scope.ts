@@ -8,6 +8,7 @@
 import { AsyncResource, createHook, executionAsyncResource } from "node:async_hooks";
 
 export interface Owner {
+  readonly claim: { readonly isSpared: boolean };
   /** Set while the handler reacts to its start or to an outcome. */
   readonly turn: Scope | undefined;
   readonly abortSignal: AbortSignal;

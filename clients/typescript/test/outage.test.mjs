@@ -55,6 +55,18 @@ describe("a lock in an outage", { concurrency: true }, () => {
     assert.equal(await other.put(name, "still held", { fence: newer }), true);
   });
 
+  it("reports its loss at the release, unless the caller has watched for it", async (t) => {
+    const { relay, client, other, name } = await setUp(t);
+    const unwatched = await client.lock(name, { ttlMs: 2_000 });
+    const watched = await client.lock(`${name}/watched`, { ttlMs: 2_000 });
+    assert.ok(watched.abortSignal instanceof AbortSignal);
+    relay.fail();
+    await other.lock(watched.name, { waitMs });
+    await other.lock(name, { waitMs });
+    await watched.release();
+    await assert.rejects(unwatched.release(), { reason: "LOCK_NOT_HELD", message: /was lost before its release/ });
+  });
+
   it("does not go to a waiter that has failed", async (t) => {
     const { relay, client, other, name } = await setUp(t, 1_000);
     const first = await other.lock(name);

@@ -101,12 +101,13 @@ async def keep(
             code = ended.code
         else:
             code = await hold(cli, tokens, held.lost)
-        lost = [one.name for one in grants if one.lost.is_set()]
-    if lost:
-        raise CommandError(
-            f"{kind} {lost[0]!r} was lost: it was released by another client, or could not be "
-            "confirmed in time"
-        )
+        if lost := [one.name for one in grants if one.lost.is_set()]:
+            raise CommandError(
+                f"{kind} {lost[0]!r} was lost: it was released by another client, or could not be "
+                "confirmed in time"
+            )
+        for event in held.lost, *[one.lost for one in grants]:
+            event.is_watched = False  # so that a loss which only the release reveals also raises
     return code
 
 

@@ -8,7 +8,8 @@ waiter stays in the queue. The contender is then *in doubt*.
 One rule resolves that for every primitive. A contender that is in doubt, and has neither a call in
 progress nor a grant that the caller's code holds, leaves in the background. It keeps trying for as
 long as the session lives, because a session outlives an outage of the whole cluster. New calls of
-the contender wait for that, so leaving never takes away a newer grant.
+the contender wait for that, so leaving never takes away a newer grant. At a barrier, each call is a
+contender of its own, and waits for all of the client's parties that have given up there.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ from coord.pb.common_pb2 import RequestHeader
 
 # While this many contenders are leaving, new calls wait. That bounds what an outage can pile up.
 _MAX_LEAVING: Final = 256
+_MAX_WITHDRAWAL_S: Final = 1.0  # for which the cleanup of a party delays its caller's error
 # These affect the whole client, and last until an operator acts. A cleanup outlasts them.
 _REFUSALS: Final = (ResourceExhaustedError, UnauthenticatedError)
 _Key = tuple[int, str, str, str | None]  # the session's ID, the kind, the name and the holder
@@ -173,6 +175,7 @@ class Contenders:
         self._core = core
         self._active: dict[_Key, Contender] = {}
         self._leaving: dict[_Key, asyncio.Task[None]] = {}
+        self._withdrawing: set[_Key] = set()  # those of `_leaving` that did not pass their barrier
         self._releases: dict[_Key, asyncio.Future[None]] = {}  # that their callers still await
         self._slots = asyncio.Semaphore(_MAX_LEAVING)  # all grants can be lost at the same time
         self.outage: CoordError | None = None  # why calls fail while cleanups are pending
@@ -212,6 +215,8 @@ class Contenders:
         return contender
 
     def _blocker_of(self, key: _Key) -> asyncio.Future[None] | None:
+        if key[1] == "barrier":
+            key = next((one for one in self._withdrawing if one[:3] == key[:3]), key)
         own = self._leaving.get(key) or self._releases.get(key)
         if own is None and len(self._leaving) >= _MAX_LEAVING:
             return next(reversed(self._leaving.values()))
@@ -220,6 +225,13 @@ class Contenders:
     def end_call(self, contender: Contender) -> None:
         contender.calls -= 1
         self.review(contender)
+
+    async def withdraw(self, party: Contender) -> None:
+        """Call this after `end_call` at a barrier. If the party has given up, wait briefly until it
+        no longer counts, so that a party of another client that arrives next does not pass."""
+        if (leaving := self._leaving.get(party.key)) is not None:
+            self._withdrawing.add(party.key)
+            await asyncio.wait((leaving,), timeout=_MAX_WITHDRAWAL_S)
 
     async def release(self, contender: Contender, token: int, deadline: Deadline) -> None:
         """Release a grant that the code no longer holds. If that fails, the contender leaves."""
@@ -243,7 +255,11 @@ class Contenders:
         if contender.in_doubt and not (self._core.closed or contender.session.lost.is_set()):
             task = asyncio.get_running_loop().create_task(self._leave(contender))
             self._leaving[key] = task
-            task.add_done_callback(lambda _: self._leaving.pop(key))
+            task.add_done_callback(lambda _: self._left(key))
+
+    def _left(self, key: _Key) -> None:
+        del self._leaving[key]
+        self._withdrawing.discard(key)
 
     async def _leave(self, contender: Contender) -> None:
         async with self._slots:

@@ -56,14 +56,14 @@ class Elections(Primitive):
     ) -> AsyncIterator[LockGrant]:
         """Campaign, lead for the duration of an `async with` block, and resign. Raises
         LockNotAcquiredError after `wait_ms`. Losing the leadership does not interrupt the block, so
-        watch `grant.lost`."""
+        watch `grant.lost`. Otherwise a loss raises StaleFencingTokenError at the block's end."""
         wait_ms = to_ms(wait_ms)
         grant = await self.campaign(
             name, value, holder=holder, wait_ms=wait_ms, timeout_ms=timeout_ms
         )
         if grant is None:
             raise not_acquired(f"election {name!r} still had another leader after {wait_ms} ms")
-        async with self._grants.holding(grant, timeout_ms):
+        async with self._grants.holding(grant, timeout_ms, self._kind):
             yield grant
 
     async def proclaim(

@@ -27,6 +27,7 @@ from coord.client.primitives.methods import REFRESH, RELEASE_LOCK, SET_VALUE
 from coord.client.primitives.observers import Acquired, on_grant
 from coord.client.session import Session
 from coord.client.shielding import shielded
+from coord.client.spared import in_spared_run
 from coord.client.transport.errors import (
     CoordError,
     DefiniteError,
@@ -57,7 +58,8 @@ class LockGrant:
     `lost` is set as soon as the grant may have been lost: another client released it, the session
     ended or was not confirmed for a full TTL, or the grant's own TTL expired. `lost.is_set()`
     checks the clock, so it is accurate even right after the process was suspended. The client
-    releases a lost grant.
+    releases a lost grant. If a `with` block has lost its lock, permit or leadership, and its code
+    has never checked `lost`, the block raises StaleFencingTokenError at its end.
     """
 
     name: str
@@ -141,6 +143,7 @@ class Grants:
         self._losses = LossWatch(core, self.ended)
         self._contenders = Contenders(core)
         self._unconfirmed: WeakSet[LostEvent] = WeakSet()  # of grants whose release has failed
+        self._released: WeakSet[LostEvent] = WeakSet()  # of grants that their code has released
         self._last_holder = 0
         self.refreshed: set[LockGrant] = set()  # those with a TTL that a block keeps renewing
 
@@ -172,6 +175,8 @@ class Grants:
                 raise
             finally:
                 self._contenders.end_call(contender)
+                if wanted.kind == "barrier":
+                    await self._contenders.withdraw(contender)
 
     async def _contend(
         self, contender: Contender, wanted: Wanted, wait: Deadline | None, deadline: Deadline
@@ -220,6 +225,7 @@ class Grants:
             return
         check_may_write()
         self._forget(token)
+        self._released.add(held.lost)
         try:
             await self._contenders.release(held.contender, token, deadline)
         except BaseException as error:
@@ -300,9 +306,10 @@ class Grants:
 
     @contextlib.asynccontextmanager
     async def holding(
-        self, grant: LockGrant, timeout_ms: Duration | None
+        self, grant: LockGrant, timeout_ms: Duration | None, kind: str = "lock"
     ) -> AsyncIterator[LockGrant]:
-        """Keep a grant for the duration of a block, and release it on exit."""
+        """Keep a grant for the duration of a block, and release it on exit. An exception from the
+        block takes precedence over the outcome of the release."""
         refreshing = asyncio.ensure_future(self._keep_refreshed(grant)) if grant.ttl_ms else None
         if refreshing is not None:
             self.refreshed.add(grant)
@@ -310,31 +317,39 @@ class Grants:
         try:
             yield grant
         except BaseException:
-            await self._leave(grant, refreshing, timeout_ms, failed=True)
+            with contextlib.suppress(CoordError):
+                await self._leave(grant, refreshing, timeout_ms)
             raise
-        else:
-            await self._leave(grant, refreshing, timeout_ms)
+        was_kept = await self._leave(grant, refreshing, timeout_ms)
+        if not (was_kept or grant.lost.is_watched or kind == "group" or in_spared_run.get()):
+            raise StaleFencingTokenError(
+                f"{kind} {grant.name!r} was lost before its block ended, so another holder may have"
+                " run at the same time. The block's work was not undone. Pass fence=grant.fence to"
+                " its writes, and check grant.lost in the block to handle a loss yourself",
+                "STALE_FENCING_TOKEN",
+                {"name": grant.name},
+            )
 
     async def _leave(
-        self,
-        grant: LockGrant,
-        refreshing: asyncio.Future[None] | None,
-        timeout_ms: Duration | None,
-        *,
-        failed: bool = False,
-    ) -> None:
-        """End a block under the lock. `failed` means that an exception ended it, which counts for
-        more than the outcome of the release."""
+        self, grant: LockGrant, refreshing: asyncio.Future[None] | None, timeout_ms: Duration | None
+    ) -> bool:
+        """End a block. Return whether the grant has lasted until its code released it."""
         if refreshing is not None:
             refreshing.cancel()
-        if grant.lost.is_set():
+        if grant.lost.has_ended():
             grant.lost.set()  # and with that it is given up
-            return
+            return grant.lost in self._released
+        release = asyncio.ensure_future(self.release(grant, timeout_ms=timeout_ms))
         try:
-            await self._release_surely(grant, timeout_ms)
-        except CoordError:
-            if not failed:
-                raise
+            await shielded(release)
+        except _GONE:
+            return False
+        except asyncio.CancelledError:
+            await asyncio.wait({release})
+            if not release.cancelled():
+                release.exception()
+            raise
+        return True
 
     async def close(self) -> None:
         await self._losses.close()
@@ -347,7 +362,7 @@ class Grants:
     ) -> LockGrant:
         name, ttl_ms, token = wanted.name, wanted.ttl_ms, reply.fencing_token
         held = self._held.get(token)
-        is_new = held is None or held.lost.is_set()
+        is_new = held is None or held.lost.has_ended()
         if held is None or is_new:
             if contender.token:
                 self.ended(contender.token)  # or its timer would give up the new grant
@@ -399,7 +414,7 @@ class Grants:
         )
 
     async def _keep_refreshed(self, grant: LockGrant) -> None:
-        while not grant.lost.is_set():
+        while not grant.lost.has_ended():
             await asyncio.sleep(grant.ttl_ms / 3_000)
             try:
                 await self.refresh(grant, timeout_ms=max(grant.ttl_ms, 100))
@@ -407,18 +422,6 @@ class Grants:
                 return
             except CoordError:
                 continue  # out of reach: `lost` is set when the TTL is over
-
-    async def _release_surely(self, grant: LockGrant, timeout_ms: Duration | None) -> None:
-        release = asyncio.ensure_future(self.release(grant, timeout_ms=timeout_ms))
-        try:
-            await shielded(release)
-        except _GONE:
-            return  # the block is over, and so is the lock
-        except asyncio.CancelledError:
-            await asyncio.wait({release})
-            if not release.cancelled():
-                release.exception()
-            raise
 
 
 def not_acquired(message: str, name: str = "") -> LockNotAcquiredError:

@@ -53,7 +53,7 @@ class Groups(Primitive):
     ) -> AsyncIterator[LockGrant]:
         """Be a member for the duration of an `async with` block. See `join`."""
         grant = await self.join(name, value, holder=holder, timeout_ms=timeout_ms)
-        async with self._grants.holding(grant, timeout_ms):
+        async with self._grants.holding(grant, timeout_ms, self._kind):
             yield grant
 
     async def update(

@@ -49,12 +49,12 @@ class Semaphores(Primitive):
         timeout_ms: Duration | None = None,
     ) -> AsyncIterator[LockGrant]:
         """Hold permits for the duration of an `async with` block. Raises LockNotAcquiredError if
-        they are not free within `wait_ms`."""
+        they are not free within `wait_ms`. A loss is reported as in `locks.lock`."""
         wait_ms = to_ms(wait_ms)
         grant = await self.acquire(
             name, limit, permits=permits, holder=holder, wait_ms=wait_ms, timeout_ms=timeout_ms
         )
         if grant is None:
             raise not_acquired(f"semaphore {name!r} had too few free permits for {wait_ms} ms")
-        async with self._grants.holding(grant, timeout_ms):
+        async with self._grants.holding(grant, timeout_ms, self._kind):
             yield grant

@@ -80,7 +80,7 @@ class Elections:
     ) -> Iterator[LockGrant]:
         """Campaign, lead for the duration of a `with` block, and resign. Raises
         LockNotAcquiredError after `wait_ms`. Losing the leadership does not interrupt the block, so
-        watch `grant.lost`."""
+        watch `grant.lost`. Otherwise a loss raises StaleFencingTokenError at the block's end."""
         with self._loop.entered(
             self._inner.lead(name, value, holder=holder, wait_ms=wait_ms, timeout_ms=timeout_ms)
         ) as entered:

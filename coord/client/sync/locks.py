@@ -138,8 +138,9 @@ class Locks:
         lock automatically. Raises LockNotAcquiredError if it cannot be acquired within `wait_ms`.
 
         Losing the lock does not interrupt the block, so check `grant.lost` and pass
-        `grant.fencing_token` to the protected resource. The lock is released on exit, including on
-        cancellation."""
+        `grant.fencing_token` to the protected resource. A block that has never checked `grant.lost`
+        raises StaleFencingTokenError at its end if the lock was lost. The lock is released on exit,
+        including on cancellation."""
         with self._loop.entered(
             self._inner.lock(
                 name,

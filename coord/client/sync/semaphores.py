@@ -84,7 +84,7 @@ class Semaphores:
         timeout_ms: Duration | None = None,
     ) -> Iterator[LockGrant]:
         """Hold permits for the duration of a `with` block. Raises LockNotAcquiredError if they are
-        not free within `wait_ms`."""
+        not free within `wait_ms`. A loss is reported as in `locks.lock`."""
         with self._loop.entered(
             self._inner.hold(
                 name, limit, permits=permits, holder=holder, wait_ms=wait_ms, timeout_ms=timeout_ms

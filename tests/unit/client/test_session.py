@@ -285,11 +285,6 @@ async def test_a_late_answer_does_not_delay_the_next_keep_alive() -> None:
         assert not grant.lost.is_set()
 
 
-async def test_a_block_survives_the_loss_of_its_lock() -> None:
-    async with fake_cluster() as (node,), client_of(node) as client, client.locks.lock("l"):
-        node.store.locks.clear()
-
-
 @on_virtual_time
 async def test_a_lock_with_a_ttl_is_refreshed_and_a_refusal_is_noticed() -> None:
     async with (
