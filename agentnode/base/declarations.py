@@ -12,7 +12,7 @@ from coord.pb.task_type_pb2 import TaskType
 
 @dataclass(frozen=True, slots=True)
 class Declaration:
-    """`problems` says, by option, why a task that is submitted by name may not get it."""
+    """`problems` says, by option, why the cluster cannot compute it from a payload."""
 
     type: TaskType
     rate: Rate | None = None

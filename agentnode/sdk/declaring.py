@@ -20,6 +20,7 @@ from coord.client.tasks.convert import spec_message
 from coord.pb import task_type_pb2 as pb
 
 _FROM_ARGUMENTS: Final = ("concurrency_key", "fairness_key", "affinity_key", "delay_ms")
+_HINT: Final = "affinity_key"  # a task gives the same result without it
 _NOT_FIXED: Final = ("type", "payload_form", "rate", HEDGE)
 _MAX_SCHEMA_BYTES: Final = 65_536
 _BUILTINS: Final = (Any, None, NoneType, bool, dict, float, int, list, object, str, tuple)
@@ -45,9 +46,10 @@ def declaration_of(signature: TaskSignature, options: Mapping[str, Any]) -> Decl
             message.from_arguments.append(path.message)
             placeholder = "key"
             if path.is_validated:
-                problems[option] = "the cluster reads it before validators change the argument"
+                problems[option] = "the cluster cannot run the validators of that argument"
         if option in _FROM_ARGUMENTS:
             fixed[option] = 0 if option == "delay_ms" else placeholder
+    message.computed.extend([one for one in problems if one != _HINT])
     message.options.CopyFrom(spec_message(spec_of(fixed | {"queue": ""}, b"", {})))
     for one in signature.parameters:
         message.parameters.add(

@@ -153,7 +153,7 @@ class TaskFunction(Generic[P, R]):
 
     def options(self, **options: Unpack[FunctionOptions]) -> Self:
         """Return a copy of the task function with some options overridden: `await
-        f.options(priority=5).submit(...)`.
+        f.options(priority=5).submit(...)`. Labels are merged by name.
 
         Raises TypeError for an invalid option.
         """

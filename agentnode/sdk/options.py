@@ -16,7 +16,6 @@ import pydantic
 from agentnode.base.durations import Duration, to_ms
 from agentnode.errors import check_retry_ms
 from agentnode.replay.calls.retry_policy import Retry as Retry  # noqa: PLC0414
-from agentnode.replay.execution.output import CHAT_LABEL
 from agentnode.sdk.keys import ArgumentKey, Key, checked_key, is_debounce_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value
@@ -210,8 +209,8 @@ def overridden(
         raise TypeError(_SAME_KEY)
     if changes.get("debounce_ms") == 0:
         changes["debounce_max_wait_ms"] = 0
-    if "labels" in changes and CHAT_LABEL in (declared := options.get("labels") or {}):
-        changes["labels"] = {CHAT_LABEL: declared[CHAT_LABEL], **(changes["labels"] or {})}
+    if "labels" in changes:
+        changes["labels"] = {**(options.get("labels") or {}), **(changes["labels"] or {})}
     return {**options, **changes}
 
 

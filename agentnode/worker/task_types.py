@@ -292,7 +292,7 @@ def _declaration(handler: Handler) -> Declaration:
         log.warning("could not declare a task's options", type=handler.name, error=str(error))
     for option, why in found.problems.items():
         log.warning(
-            "cannot fully declare an option, so tasks submitted by name should set it themselves",
+            "the cluster cannot compute an option, so a submit by name must set it itself",
             type=handler.name,
             option=option,
             why=why,

@@ -1275,6 +1275,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.TaskSpec.type": "Selects the handler. The meaning is up to the workers.",
     "coord.v1.TaskSpec.weight": "Queues with the `cost` policy run the lowest weight + size / worker speed first.",
     "coord.v1.TaskType.aliases": "Other names that select it. An empty one selects it for tasks without a type.",
+    "coord.v1.TaskType.computed": "The options that only the worker's code can compute from the arguments, named as in ArgumentOption. A task that is submitted by name is refused unless it sets them.",
     "coord.v1.TaskType.definition": "The handler, as MODULE:FUNCTION@HASH with a hash of its source. Empty if unknown.",
     "coord.v1.TaskType.options": "Without queue, type, payload, payload_form and idempotency_key. A concurrency or affinity key that is in from_arguments needs a placeholder here.",
     "coord.v1.TaskType.payload_schema": "JSON Schemas, or empty. The cluster does not validate values against them.",

@@ -18,7 +18,7 @@ from coord.pb import scheduling_pb2 as coord_dot_v1_dot_scheduling__pb2
 from coord.pb import task_spec_pb2 as coord_dot_v1_dot_task__spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x63oord/v1/task_type.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x19\x63oord/v1/scheduling.proto\x1a\x18\x63oord/v1/task_spec.proto\"Y\n\rTaskParameter\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08required\x18\x02 \x01(\x08\x12\x14\n\x0ckeyword_only\x18\x03 \x01(\x08\x12\x12\n\nlist_depth\x18\x04 \x01(\r\"A\n\x0c\x41rgumentStep\x12\r\n\x05names\x18\x01 \x03(\t\x12\x15\n\x08\x66\x61llback\x18\x02 \x01(\tH\x00\x88\x01\x01\x42\x0b\n\t_fallback\"\xc5\x01\n\x0e\x41rgumentOption\x12\x0e\n\x06option\x18\x01 \x01(\t\x12$\n\x04path\x18\x02 \x03(\x0b\x32\x16.coord.v1.ArgumentStep\x12\x0f\n\x07is_uuid\x18\x03 \x01(\x08\x12:\n\tspellings\x18\x04 \x03(\x0b\x32\'.coord.v1.ArgumentOption.SpellingsEntry\x1a\x30\n\x0eSpellingsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xbb\x02\n\x08TaskType\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x61liases\x18\x02 \x03(\t\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\x12\x16\n\x0epayload_schema\x18\x04 \x01(\t\x12\x15\n\rresult_schema\x18\x05 \x01(\t\x12#\n\x07options\x18\x06 \x01(\x0b\x32\x12.coord.v1.TaskSpec\x12+\n\nparameters\x18\x07 \x03(\x0b\x32\x17.coord.v1.TaskParameter\x12\x30\n\x0e\x66rom_arguments\x18\x08 \x03(\x0b\x32\x18.coord.v1.ArgumentOption\x12\x12\n\nrate_limit\x18\t \x01(\t\x12\x10\n\x08unlisted\x18\n \x01(\x08\x12\x12\n\ndefinition\x18\x0b \x01(\t\x12\x0e\n\x06source\x18\x0c \x01(\t\"\xe1\x03\n\x17\x44\x65\x63lareTaskTypesRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x13\n\x0b\x66ingerprint\x18\x04 \x01(\t\x12!\n\x05types\x18\x05 \x03(\x0b\x32\x12.coord.v1.TaskType\x12\x0c\n\x04\x63ode\x18\x06 \x01(\t\x12\x11\n\texclusive\x18\x07 \x01(\x08\x12\x13\n\x0b\x61pplication\x18\x14 \x01(\t\x12\x11\n\tschedules\x18\x15 \x03(\t\x12;\n\x05rates\x18\x16 \x03(\x0b\x32,.coord.v1.DeclareTaskTypesRequest.RatesEntry\x12?\n\x07\x62udgets\x18\x17 \x03(\x0b\x32..coord.v1.DeclareTaskTypesRequest.BudgetsEntry\x1a<\n\nRatesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x1d\n\x05value\x18\x02 \x01(\x0b\x32\x0e.coord.v1.Rate:\x02\x38\x01\x1a@\n\x0c\x42udgetsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x1f\n\x05value\x18\x02 \x01(\x0b\x32\x10.coord.v1.Budget:\x02\x38\x01\"5\n\x10TaskTypeConflict\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65\x66initions\x18\x02 \x03(\t\"\xc2\x01\n\x18\x44\x65\x63lareTaskTypesResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x10\n\x08\x64\x65\x63lared\x18\x02 \x01(\x08\x12\x18\n\x10\x65\x61rlier_task_ids\x18\x03 \x03(\t\x12\r\n\x05known\x18\x04 \x01(\x08\x12-\n\tconflicts\x18\x05 \x03(\x0b\x32\x1a.coord.v1.TaskTypeConflict\x12\x12\n\nrecheck_ms\x18\x06 \x01(\x04\"\x85\x01\n\x0cTaskTypeInfo\x12\r\n\x05queue\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12 \n\x04type\x18\x03 \x01(\x0b\x32\x12.coord.v1.TaskType\x12\x0f\n\x07workers\x18\x04 \x01(\r\x12\x0f\n\x07\x63urrent\x18\x05 \x01(\x08\x12\x11\n\tconflicts\x18\x06 \x03(\t\"\x9d\x01\n\x14ListTaskTypesRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\r\n\x05queue\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\x12\x13\n\x0b\x61\x66ter_queue\x18\x04 \x01(\t\x12\x12\n\nafter_name\x18\x05 \x01(\t\x12\x15\n\rafter_version\x18\x06 \x01(\t\"v\n\x15ListTaskTypesResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x05types\x18\x02 \x03(\x0b\x32\x16.coord.v1.TaskTypeInfo\x12\x0c\n\x04more\x18\x03 \x01(\x08\"\x95\x01\n\x0ePayloadReading\x12\r\n\x05index\x18\x01 \x01(\r\x12\x0f\n\x07\x62inding\x18\x02 \x01(\x04\x12\x34\n\x06values\x18\x03 \x03(\x0b\x32$.coord.v1.PayloadReading.ValuesEntry\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\xa6\x01\n\tTaskTypes\x12P\n\x07\x44\x65\x63lare\x12!.coord.v1.DeclareTaskTypesRequest\x1a\".coord.v1.DeclareTaskTypesResponse\x12G\n\x04List\x12\x1e.coord.v1.ListTaskTypesRequest\x1a\x1f.coord.v1.ListTaskTypesResponseB8\n\x08\x63oord.v1B\x12TaskTypeOuterClassZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x63oord/v1/task_type.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x19\x63oord/v1/scheduling.proto\x1a\x18\x63oord/v1/task_spec.proto\"Y\n\rTaskParameter\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08required\x18\x02 \x01(\x08\x12\x14\n\x0ckeyword_only\x18\x03 \x01(\x08\x12\x12\n\nlist_depth\x18\x04 \x01(\r\"A\n\x0c\x41rgumentStep\x12\r\n\x05names\x18\x01 \x03(\t\x12\x15\n\x08\x66\x61llback\x18\x02 \x01(\tH\x00\x88\x01\x01\x42\x0b\n\t_fallback\"\xc5\x01\n\x0e\x41rgumentOption\x12\x0e\n\x06option\x18\x01 \x01(\t\x12$\n\x04path\x18\x02 \x03(\x0b\x32\x16.coord.v1.ArgumentStep\x12\x0f\n\x07is_uuid\x18\x03 \x01(\x08\x12:\n\tspellings\x18\x04 \x03(\x0b\x32\'.coord.v1.ArgumentOption.SpellingsEntry\x1a\x30\n\x0eSpellingsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xcd\x02\n\x08TaskType\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x61liases\x18\x02 \x03(\t\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\x12\x16\n\x0epayload_schema\x18\x04 \x01(\t\x12\x15\n\rresult_schema\x18\x05 \x01(\t\x12#\n\x07options\x18\x06 \x01(\x0b\x32\x12.coord.v1.TaskSpec\x12+\n\nparameters\x18\x07 \x03(\x0b\x32\x17.coord.v1.TaskParameter\x12\x30\n\x0e\x66rom_arguments\x18\x08 \x03(\x0b\x32\x18.coord.v1.ArgumentOption\x12\x12\n\nrate_limit\x18\t \x01(\t\x12\x10\n\x08unlisted\x18\n \x01(\x08\x12\x12\n\ndefinition\x18\x0b \x01(\t\x12\x0e\n\x06source\x18\x0c \x01(\t\x12\x10\n\x08\x63omputed\x18\r \x03(\t\"\xe1\x03\n\x17\x44\x65\x63lareTaskTypesRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x13\n\x0b\x66ingerprint\x18\x04 \x01(\t\x12!\n\x05types\x18\x05 \x03(\x0b\x32\x12.coord.v1.TaskType\x12\x0c\n\x04\x63ode\x18\x06 \x01(\t\x12\x11\n\texclusive\x18\x07 \x01(\x08\x12\x13\n\x0b\x61pplication\x18\x14 \x01(\t\x12\x11\n\tschedules\x18\x15 \x03(\t\x12;\n\x05rates\x18\x16 \x03(\x0b\x32,.coord.v1.DeclareTaskTypesRequest.RatesEntry\x12?\n\x07\x62udgets\x18\x17 \x03(\x0b\x32..coord.v1.DeclareTaskTypesRequest.BudgetsEntry\x1a<\n\nRatesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x1d\n\x05value\x18\x02 \x01(\x0b\x32\x0e.coord.v1.Rate:\x02\x38\x01\x1a@\n\x0c\x42udgetsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x1f\n\x05value\x18\x02 \x01(\x0b\x32\x10.coord.v1.Budget:\x02\x38\x01\"5\n\x10TaskTypeConflict\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65\x66initions\x18\x02 \x03(\t\"\xc2\x01\n\x18\x44\x65\x63lareTaskTypesResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x10\n\x08\x64\x65\x63lared\x18\x02 \x01(\x08\x12\x18\n\x10\x65\x61rlier_task_ids\x18\x03 \x03(\t\x12\r\n\x05known\x18\x04 \x01(\x08\x12-\n\tconflicts\x18\x05 \x03(\x0b\x32\x1a.coord.v1.TaskTypeConflict\x12\x12\n\nrecheck_ms\x18\x06 \x01(\x04\"\x85\x01\n\x0cTaskTypeInfo\x12\r\n\x05queue\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12 \n\x04type\x18\x03 \x01(\x0b\x32\x12.coord.v1.TaskType\x12\x0f\n\x07workers\x18\x04 \x01(\r\x12\x0f\n\x07\x63urrent\x18\x05 \x01(\x08\x12\x11\n\tconflicts\x18\x06 \x03(\t\"\x9d\x01\n\x14ListTaskTypesRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\r\n\x05queue\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\x12\x13\n\x0b\x61\x66ter_queue\x18\x04 \x01(\t\x12\x12\n\nafter_name\x18\x05 \x01(\t\x12\x15\n\rafter_version\x18\x06 \x01(\t\"v\n\x15ListTaskTypesResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x05types\x18\x02 \x03(\x0b\x32\x16.coord.v1.TaskTypeInfo\x12\x0c\n\x04more\x18\x03 \x01(\x08\"\x95\x01\n\x0ePayloadReading\x12\r\n\x05index\x18\x01 \x01(\r\x12\x0f\n\x07\x62inding\x18\x02 \x01(\x04\x12\x34\n\x06values\x18\x03 \x03(\x0b\x32$.coord.v1.PayloadReading.ValuesEntry\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\xa6\x01\n\tTaskTypes\x12P\n\x07\x44\x65\x63lare\x12!.coord.v1.DeclareTaskTypesRequest\x1a\".coord.v1.DeclareTaskTypesResponse\x12G\n\x04List\x12\x1e.coord.v1.ListTaskTypesRequest\x1a\x1f.coord.v1.ListTaskTypesResponseB8\n\x08\x63oord.v1B\x12TaskTypeOuterClassZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,27 +43,27 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ARGUMENTOPTION_SPELLINGSENTRY']._serialized_start=422
   _globals['_ARGUMENTOPTION_SPELLINGSENTRY']._serialized_end=470
   _globals['_TASKTYPE']._serialized_start=473
-  _globals['_TASKTYPE']._serialized_end=788
-  _globals['_DECLARETASKTYPESREQUEST']._serialized_start=791
-  _globals['_DECLARETASKTYPESREQUEST']._serialized_end=1272
-  _globals['_DECLARETASKTYPESREQUEST_RATESENTRY']._serialized_start=1146
-  _globals['_DECLARETASKTYPESREQUEST_RATESENTRY']._serialized_end=1206
-  _globals['_DECLARETASKTYPESREQUEST_BUDGETSENTRY']._serialized_start=1208
-  _globals['_DECLARETASKTYPESREQUEST_BUDGETSENTRY']._serialized_end=1272
-  _globals['_TASKTYPECONFLICT']._serialized_start=1274
-  _globals['_TASKTYPECONFLICT']._serialized_end=1327
-  _globals['_DECLARETASKTYPESRESPONSE']._serialized_start=1330
-  _globals['_DECLARETASKTYPESRESPONSE']._serialized_end=1524
-  _globals['_TASKTYPEINFO']._serialized_start=1527
-  _globals['_TASKTYPEINFO']._serialized_end=1660
-  _globals['_LISTTASKTYPESREQUEST']._serialized_start=1663
-  _globals['_LISTTASKTYPESREQUEST']._serialized_end=1820
-  _globals['_LISTTASKTYPESRESPONSE']._serialized_start=1822
-  _globals['_LISTTASKTYPESRESPONSE']._serialized_end=1940
-  _globals['_PAYLOADREADING']._serialized_start=1943
-  _globals['_PAYLOADREADING']._serialized_end=2092
-  _globals['_PAYLOADREADING_VALUESENTRY']._serialized_start=2047
-  _globals['_PAYLOADREADING_VALUESENTRY']._serialized_end=2092
-  _globals['_TASKTYPES']._serialized_start=2095
-  _globals['_TASKTYPES']._serialized_end=2261
+  _globals['_TASKTYPE']._serialized_end=806
+  _globals['_DECLARETASKTYPESREQUEST']._serialized_start=809
+  _globals['_DECLARETASKTYPESREQUEST']._serialized_end=1290
+  _globals['_DECLARETASKTYPESREQUEST_RATESENTRY']._serialized_start=1164
+  _globals['_DECLARETASKTYPESREQUEST_RATESENTRY']._serialized_end=1224
+  _globals['_DECLARETASKTYPESREQUEST_BUDGETSENTRY']._serialized_start=1226
+  _globals['_DECLARETASKTYPESREQUEST_BUDGETSENTRY']._serialized_end=1290
+  _globals['_TASKTYPECONFLICT']._serialized_start=1292
+  _globals['_TASKTYPECONFLICT']._serialized_end=1345
+  _globals['_DECLARETASKTYPESRESPONSE']._serialized_start=1348
+  _globals['_DECLARETASKTYPESRESPONSE']._serialized_end=1542
+  _globals['_TASKTYPEINFO']._serialized_start=1545
+  _globals['_TASKTYPEINFO']._serialized_end=1678
+  _globals['_LISTTASKTYPESREQUEST']._serialized_start=1681
+  _globals['_LISTTASKTYPESREQUEST']._serialized_end=1838
+  _globals['_LISTTASKTYPESRESPONSE']._serialized_start=1840
+  _globals['_LISTTASKTYPESRESPONSE']._serialized_end=1958
+  _globals['_PAYLOADREADING']._serialized_start=1961
+  _globals['_PAYLOADREADING']._serialized_end=2110
+  _globals['_PAYLOADREADING_VALUESENTRY']._serialized_start=2065
+  _globals['_PAYLOADREADING_VALUESENTRY']._serialized_end=2110
+  _globals['_TASKTYPES']._serialized_start=2113
+  _globals['_TASKTYPES']._serialized_end=2279
 # @@protoc_insertion_point(module_scope)

@@ -49,7 +49,7 @@ class ArgumentOption(_message.Message):
     def __init__(self, option: _Optional[str] = ..., path: _Optional[_Iterable[_Union[ArgumentStep, _Mapping]]] = ..., is_uuid: _Optional[bool] = ..., spellings: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class TaskType(_message.Message):
-    __slots__ = ("name", "aliases", "description", "payload_schema", "result_schema", "options", "parameters", "from_arguments", "rate_limit", "unlisted", "definition", "source")
+    __slots__ = ("name", "aliases", "description", "payload_schema", "result_schema", "options", "parameters", "from_arguments", "rate_limit", "unlisted", "definition", "source", "computed")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ALIASES_FIELD_NUMBER: _ClassVar[int]
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
@@ -62,6 +62,7 @@ class TaskType(_message.Message):
     UNLISTED_FIELD_NUMBER: _ClassVar[int]
     DEFINITION_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
+    COMPUTED_FIELD_NUMBER: _ClassVar[int]
     name: str
     aliases: _containers.RepeatedScalarFieldContainer[str]
     description: str
@@ -74,7 +75,8 @@ class TaskType(_message.Message):
     unlisted: bool
     definition: str
     source: str
-    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: _Optional[bool] = ..., definition: _Optional[str] = ..., source: _Optional[str] = ...) -> None: ...
+    computed: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., aliases: _Optional[_Iterable[str]] = ..., description: _Optional[str] = ..., payload_schema: _Optional[str] = ..., result_schema: _Optional[str] = ..., options: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., parameters: _Optional[_Iterable[_Union[TaskParameter, _Mapping]]] = ..., from_arguments: _Optional[_Iterable[_Union[ArgumentOption, _Mapping]]] = ..., rate_limit: _Optional[str] = ..., unlisted: _Optional[bool] = ..., definition: _Optional[str] = ..., source: _Optional[str] = ..., computed: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DeclareTaskTypesRequest(_message.Message):
     __slots__ = ("header", "queue", "version", "fingerprint", "types", "code", "exclusive", "application", "schedules", "rates", "budgets")

@@ -25,6 +25,7 @@ _OF_PROBLEMS: Final = {
     "key": Why.BAD_KEY,
     "delay": Why.BAD_DELAY,
     "large": Why.LARGE_OPTION,
+    "code": Why.COMPUTED_OPTION,
 }
 RESUME: Final = "resume"
 FORK: Final = "fork"
@@ -141,7 +142,7 @@ def guard_met(guard: str, limit: int) -> Rejected:
 
 def bad_option(option: str, source: str, problem: str) -> Rejected:
     """The refusal of data that gives a computed option no value. `problem`: "missing", "large",
-    or that the value is no "key" or no "delay"."""
+    that the value is no "key" or no "delay", or that it needs the "code" of the task `source`."""
     return refuse(
         Reason.INVALID_ARGUMENT,
         ("field", "input"),

@@ -146,7 +146,7 @@ async def test_a_worker_warns_about_what_it_cannot_declare(cluster):
     with capture_logs() as logs:
         await deploy(cluster, 3, affinity=lambda user: user, fairness=key("user"))
     assert {one["option"] for one in warnings(logs)} == {"affinity_key", "fairness_key"}
-    spec = await submitted(cluster)
+    spec = await submitted(cluster, fairness_key="ann")
     assert (spec.priority, spec.affinity_key) == (3, "")
 
 

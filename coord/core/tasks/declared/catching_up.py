@@ -30,7 +30,7 @@ from coord.core.tasks.declared.early import (
     as_requested,
     missed_declaration,
 )
-from coord.core.tasks.declared.options import merged, open_options
+from coord.core.tasks.declared.options import merged, missing_option, open_options
 from coord.core.tasks.declared.records import TaskType
 from coord.core.tasks.lifecycle.creation import enter_queue, options_of
 from coord.core.tasks.lifecycle.debouncing import join_burst
@@ -160,6 +160,8 @@ def _completed(
     """Return a task with its declared options, or None if it cannot have them. Unless it `reads`
     its arguments, the options that come from them stay unset."""
     own = as_requested(tables, task)
+    if reads and missing_option(ctx, tables, declared, own, task.serial):
+        return None
     if task.flow is None:
         texts = _texts(ctx, declared, own) if reads else _no_texts(declared, own)
         spec = merged(tables, task.queue, own, declared, texts)

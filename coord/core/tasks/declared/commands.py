@@ -18,6 +18,7 @@ from coord.core.base.invariants import invariant
 from coord.core.base.levels import (
     CACHE_SCOPES_LEVEL,
     CLEANUP_DELAY_LEVEL,
+    COMPUTED_OPTIONS_LEVEL,
     EARLY_TASKS_LEVEL,
     EXCLUSIVE_TYPES_LEVEL,
     FOLLOW_CODE_LEVEL,
@@ -335,6 +336,10 @@ def _without_sources(command: DeclareTaskTypes) -> None:
     command.types = tuple([one._replace(source="") for one in command.types])
 
 
+def _without_computed(command: DeclareTaskTypes) -> None:
+    command.types = tuple([one._replace(computed=()) for one in command.types])
+
+
 def _without_exclusion(command: DeclareTaskTypes) -> None:
     command.exclusive = False
 
@@ -368,6 +373,7 @@ DECLARE: Final = CommandSpec(
         Trim(CLEANUP_DELAY_LEVEL, _without_cleanup_delay),
         Trim(FOLLOW_CODE_LEVEL, _without_mentions, optional=True),
         Trim(CACHE_SCOPES_LEVEL, _without_sources, optional=True),
+        Trim(COMPUTED_OPTIONS_LEVEL, _without_computed, optional=True),
         Trim(EXCLUSIVE_TYPES_LEVEL, _without_exclusion, optional=True),
     ),
 )

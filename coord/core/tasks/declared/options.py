@@ -30,6 +30,7 @@ from coord.core.tasks.declared.records import (
     scalars_of,
 )
 from coord.core.tasks.lifecycle.gangs import validate_gang
+from coord.core.tasks.sparing import is_spared
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
 
@@ -57,10 +58,11 @@ def with_declared(
     submitter: str,
     readings: Sequence[PayloadReading],
     is_gang: bool,
+    parent: int,
 ) -> list[TaskSpec] | Rejected:
     """Return the tasks of one submit with their declared options. `run` and `submitter` are
-    versions, as for `pinned_needs`. A repeated idempotency key creates no task, so it is not
-    refused for what was declared since."""
+    versions, as for `pinned_needs`, and `parent` is a serial or 0. A repeated idempotency key
+    creates no task, so it is not refused for what was declared since."""
     read = {(one.position, one.binding): one.values for one in readings}
     found, version, has_repeats = list(specs), "", False
     keys: set[tuple[str, str]] = set()
@@ -87,6 +89,8 @@ def with_declared(
             )
             if refused := _check_needs(template.spec) or _check_rights(ctx, template.spec):
                 return refused
+            if option := missing_option(ctx, tables, declared, spec, parent):
+                return _not_computable(declared, option)
         texts = _values(declared, spec, position, read) if template.open else {}
         own = texts if isinstance(texts, Rejected) else _filled(template, declared, texts)
         if isinstance(own, Rejected):
@@ -116,6 +120,26 @@ def expected_version(
 def open_options(declared: TaskType, spec: TaskSpec) -> list[ArgumentOption]:
     """Return the options that come from arguments, except those that the task sets itself."""
     return [one for one in declared.binding.options if not _is_set(spec, one.option)]
+
+
+def missing_option(
+    ctx: Context, tables: TaskTables, declared: TaskType, spec: TaskSpec, run: int
+) -> str:
+    """Return an option that only code can compute and that the task does not set, or "". `run` is
+    the serial of the task, its parent or its workflow, or 0."""
+    for option in declared.computed:
+        if not _is_set(spec, option) and not (run and is_spared(ctx, tables, run)):
+            return option
+    return ""
+
+
+def _not_computable(declared: TaskType, option: str) -> Rejected:
+    return invalid(
+        option,
+        f"task type {declared.name!a} computes {option} with a function, property or validator, "
+        "which the cluster cannot run: set that option in the request, submit through the task "
+        'function, or declare it as key("argument") of a plain field',
+    )
 
 
 def _is_set(spec: TaskSpec, option: str) -> bool:

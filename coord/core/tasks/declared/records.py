@@ -78,11 +78,13 @@ class TaskType(NamedTuple):
     unlisted: bool = False
     definition: str = ""  # from TYPE_HANDLERS_LEVEL on
     source: str = ""  # from CACHE_SCOPES_LEVEL on
+    computed: tuple[str, ...] = ()  # from COMPUTED_OPTIONS_LEVEL on
 
     @property
     def has_options(self) -> bool:
         """Whether it changes a task at all."""
-        return bool(self.binding.options or self.rate_limit) or self.options != NO_OPTIONS
+        is_keyed = self.binding.options or self.computed
+        return bool(is_keyed or self.rate_limit) or self.options != NO_OPTIONS
 
     @property
     def limits(self) -> list[str]:
@@ -156,7 +158,8 @@ def _type_row(one: TaskType) -> Row:
     needs = None if spec.needs is None else encode_needs(spec.needs)
     options = _tuples((scalars_of(spec), sorted(spec.labels.items()), needs))
     row = (one.name, options, _tuples(one.binding), *one[3:])
-    return row if one.source else row[:-1] if one.definition else row[:-2]
+    unset = 0 if one.computed else 1 if one.source else 2 if one.definition else 3
+    return row[: len(row) - unset]
 
 
 def _type_in(row: GivenRow) -> TaskType:

@@ -80,7 +80,8 @@ def admit(
     specs, declared = given, tables.declared
     run, inherited = ("", "") if origin is None else (origin.version, origin.trace)
     if declared.affected and declared.affects(ctx.namespace, given) and applies(DECLARED, origin):
-        completed = with_declared(ctx, tables, given, run, version, readings, gang)
+        parent = origin.link.parent if origin is not None and origin.link is not None else 0
+        completed = with_declared(ctx, tables, given, run, version, readings, gang, parent)
         if isinstance(completed, Rejected):
             return completed
         specs = completed

@@ -19,6 +19,7 @@ from coord.core.tasks.declared.options import (
     declared_limits,
     expected_version,
     merged,
+    missing_option,
     open_options,
 )
 from coord.core.tasks.declared.records import TaskType
@@ -69,6 +70,8 @@ def declared_task(
     is_added = unit is not None and unit[0] >= len(stored.definition.nodes)  # by a worker
     if not is_added and (refused := check_author(ctx, stored, declared.limits)):
         return refused
+    if unit and (option := missing_option(ctx, tables.tasks, declared, spec, workflow.serial)):
+        return bad_option(option, declared.name, "code")
     texts = {one.option: "" for one in open_options(declared, spec)}
     if texts and unit is not None:
         sources = _sources(ctx.level, tables, workflow, spec, declared, unit)

@@ -71,6 +71,7 @@ _FINAL: Final[dict[int, Obstacle]] = {
     Why.BAD_KEY: Obstacle.OPTION,
     Why.BAD_DELAY: Obstacle.OPTION,
     Why.LARGE_OPTION: Obstacle.OPTION,
+    Why.COMPUTED_OPTION: Obstacle.OPTION,
     Why.LARGE_LIST: Obstacle.LISTS,
     Why.NOT_A_LIST: Obstacle.LISTS,
     Why.UNEQUAL_LISTS: Obstacle.LISTS,

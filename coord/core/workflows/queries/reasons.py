@@ -48,6 +48,10 @@ _TEXTS: Final = {
     Why.KEY_IN_USE: "its concurrency key was in use by workflow {}",
     Why.MADE_WAY: "it was superseded by workflow {}, which has the same concurrency key",
     Why.NOT_A_LIST: "the map needs a list, but {} is missing or is not a JSON list",
+    Why.COMPUTED_OPTION: (
+        "cannot set {}: that task type computes it with a function, property or validator, so set"
+        " the option on the node"
+    ),
     Why.LARGE_OPTION: (
         "cannot set {}: the cluster does not read values of more than 1 MiB, so take it from a"
         " fact or a smaller result"

@@ -134,6 +134,7 @@ class Why(IntEnum):
     INPUT_DELETED = 63  # the list or item with this name, in the input, was a deleted result
     RESULT_DELETED = 64  # it reads a result of the node with this name, which was deleted
     INPUT_INCOMPLETE = 65  # it reads the workflow's input, which lacks a deleted result
+    COMPUTED_OPTION = 234  # "OPTION=TYPE": only the code of that task type can compute it
     LARGE_OPTION = 235  # as NO_VALUE, but the source is behind a pointer
     LARGE_LIST = 236  # as NOT_A_LIST, but it is behind a pointer
 

@@ -62,7 +62,7 @@ def _type_in(m: pb.TaskType) -> TaskType:
     options = [_option_in(one, bool(m.options.debounce_ms)) for one in m.from_arguments]
     binding = Binding(tuple(parameters), tuple(options))
     texts = m.rate_limit, m.description, m.payload_schema, m.result_schema
-    rest = *texts, m.unlisted, m.definition, m.source
+    rest = *texts, m.unlisted, m.definition, m.source, tuple(m.computed)
     return TaskType(m.name, spec_in(m.options), binding, tuple(m.aliases), *rest)
 
 
@@ -95,6 +95,7 @@ def type_message(one: TaskType) -> pb.TaskType:
         parameters=[pb.TaskParameter(**each._asdict()) for each in one.binding.parameters],
         rate_limit=one.rate_limit,
         definition=one.definition,
+        computed=one.computed,
     )
     for option, path, is_uuid, spellings, _ in one.binding.options:
         steps = [pb.ArgumentStep(**step._asdict()) for step in path]
