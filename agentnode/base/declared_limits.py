@@ -84,7 +84,8 @@ async def _replace_rate(client: Client, found: LimitInfo, rate: Rate) -> None:
 
 def _has(found: LimitInfo, value: Rate | LimitBudget) -> bool:
     if isinstance(value, LimitBudget):
-        return found.budget == value
+        # A budget that an earlier release has stored is soft, and stays so.
+        return found.budget in (value, replace(value, hard=bool(value.hard)))
     usual = max(1, value.count * _BURST_MS // max(1, value.period_ms))  # the cluster fills it in
     return found.rate == replace(value, burst=value.burst or usual)
 
@@ -117,4 +118,5 @@ def _options_of(value: Rate | LimitBudget) -> list[Option]:
     if isinstance(value, Rate):
         return [("--rate", f"{value.count}/{value.period_ms}ms"), ("--burst", value.burst or None)]
     period = [("--per", value.per), ("--timezone", value.timezone or None)] if value.per else []
-    return [("--budget", value.amount), *period, ("--hard", value.hard)]
+    kind = [("--hard", bool(value.hard)), ("--soft", value.hard is False)]
+    return [("--budget", value.amount), *period, *kind]

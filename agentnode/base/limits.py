@@ -52,13 +52,19 @@ class Use:
                 await asyncio.sleep(_AGAIN_S)
         raise TaskCancelledError(f"the attempt was abandoned while waiting for limit {name!r}")
 
-    async def admit(self, wait_ms: int) -> bool:
+    async def admit(self, wait_ms: int, expected_cost: int) -> bool:
         """Return whether the limit admits a model request within `wait_ms`. Raises as `take`."""
         held, name = self.held, self.name
         while not held.cancelled.is_set():
             try:
                 return await self._limits.take(
-                    held.claim, name, self.cost, use=self.number, wait_ms=wait_ms, for_request=True
+                    held.claim,
+                    name,
+                    self.cost,
+                    use=self.number,
+                    wait_ms=wait_ms,
+                    for_request=True,
+                    expected_cost=expected_cost,
                 )
             except CoordError as error:
                 if not is_worth_repeating(error):
@@ -152,7 +158,7 @@ async def report_failure(limits: LimitsApi, held: HeldTask, uses: Sequence[int])
 
 
 async def withdraw_request(limits: LimitsApi, held: HeldTask, name: str) -> None:
-    """Report that the task no longer waits for a hard budget that has refused its request."""
+    """Report that the task no longer waits for a budget that has refused its request."""
     use = Use(limits, held, name, 0)
     use.number = 0
     await use.give_back()
@@ -176,6 +182,6 @@ def note_step(*, runs: bool) -> None:
 
 
 def note_postponed_request(held: HeldTask) -> None:
-    """Count a request that a hard budget has refused, and that ends its step, as rejected."""
+    """Count a request that a budget has refused, and that ends its step, as rejected."""
     for use in enclosing_blocks(held).values():
         use.requests, use.rejections = use.requests + 1, use.rejections + 1

@@ -227,6 +227,7 @@ class LimitsApi(Protocol):
         wait_ms: int,
         for_request: bool = False,
         itemized: bool = False,
+        expected_cost: int = 0,
     ) -> bool: ...
 
     async def give_back(

@@ -1,4 +1,4 @@
-"""The admission of model requests by hard budgets. This is not public API.
+"""The admission of model requests by budgets. This is not public API.
 
 A request that is refused waits briefly, because other requests may only have reserved the rest of
 the budget. Then its step is postponed and the task suspends; the cluster does not resume it until
@@ -17,13 +17,16 @@ from typing import Any, Final, TypeVar
 
 from agentnode.base.limits import Use, note_postponed_request, withdraw_request
 from agentnode.base.logs import get_logger
+from agentnode.base.ports import CoordError
 from agentnode.base.spending import BUDGET
 from agentnode.errors import TaskCancelledError
 from agentnode.handler.adapters import state_of
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.postponing import StepPostponed, Suspend, can_postpone, postpone
 from agentnode.replay.execution.scope import current_step
+from coord.common.advice import cited
 from coord.common.durations import backoff
+from coord.core.base.levels import CHECKED_BUDGETS_LEVEL
 
 _T = TypeVar("_T")
 
@@ -31,7 +34,7 @@ _BRIEF_MS: Final = 2_000
 _IN_PLACE_MS: Final = 5_000  # a waiting thread notices a cancellation after this time
 _RECHECK_MS: Final = (1_000, 60_000)  # the first and the longest pause of a postponed step
 _BLOCKS_THE_LOOP: Final = (
-    "a blocking model client was called on the worker's event loop, where it cannot wait for a hard"
+    "a blocking model client was called on the worker's event loop, where it cannot wait for its"
     " budget: use the async client, or call it in asyncio.to_thread"
 )
 
@@ -39,21 +42,22 @@ _releasing: Final[set[asyncio.Task[None]]] = set()
 
 
 def needs_admission(ctx: BaseContext) -> bool:
-    """Return whether the task's namespace had hard budgets when the task was claimed."""
-    return ctx._held.claim.has_hard_budgets
+    """Return whether the cluster may refuse a model request of this task."""
+    claim = ctx._held.claim
+    return claim.feature_level >= CHECKED_BUDGETS_LEVEL or claim.has_hard_budgets
 
 
 class Admission:
-    """The admission of one request, which costs each budget at most the amount in `costs`. Call
-    `release` when the request's real cost has been charged, or if it is not sent. Until then,
-    `on_blocking` is called every few seconds while another request of the run waits in place."""
+    """The admission of one request, which costs each budget at most the amount in `most`, and
+    probably that in `expected`. Call `release` when the request's real cost has been charged, or if
+    it is not sent. Until then, `on_blocking` is called every few seconds while another request of
+    the run waits in place."""
 
-    def __init__(self, ctx: BaseContext, costs: Mapping[str, int]) -> None:
-        self._ctx, self._loop = ctx, ctx._services.loop
-        self._costs = ctx._held.spending.acceptable(costs)
-        place = ctx._held.claim.workflow
-        if place is not None and (own := [n for name, n in costs.items() if name.endswith(BUDGET)]):
-            self._costs = dict.fromkeys(place.limits_around, sum(own)) | self._costs
+    def __init__(
+        self, ctx: BaseContext, most: Mapping[str, int], expected: Mapping[str, int]
+    ) -> None:
+        self._ctx, self._loop, self._given = ctx, ctx._services.loop, (most, expected)
+        self._costs, self._expected = _with_outer(ctx, most), _with_outer(ctx, expected)
         self._uses: list[Use] = []
         self._step = current_step()
         self._admitted: set[Admission] = state_of(ctx).setdefault(__name__, set())  # of this run
@@ -70,7 +74,9 @@ class Admission:
         """Do the same as `wait`, in a thread."""
         ctx = self._ctx
         if threading.get_ident() == ctx._services.loop_thread:
-            ctx._run.doubt("admission", _BLOCKS_THE_LOOP)
+            is_hard = ctx._held.claim.has_hard_budgets
+            stop = ctx._run.doubt if is_hard else ctx._run.reject_unless_spared
+            stop("admission", _BLOCKS_THE_LOOP)
             return
         try:
             postponed = self._on_loop(self._admit()).result()
@@ -109,7 +115,7 @@ class Admission:
         try:
             if refused := await self._ask(_BRIEF_MS):
                 get_logger("agentnode.task").info(
-                    "model request waits for a hard budget", **ctx._held.log_fields, limit=refused
+                    "model request waits for a budget", **ctx._held.log_fields, limit=refused
                 )
                 await self._wait_for(refused)
         except StepPostponed as postponed:
@@ -130,9 +136,7 @@ class Admission:
     def _postpone_if_possible(self, refused: str) -> None:
         ctx, is_alone = self._ctx, all(one._step is not self._step for one in self._admitted)
         if is_alone and can_postpone(ctx) and not (self._is_discarded or ctx._run.waits.has_timer):
-            reason = (
-                f"hard budget {refused!r} is spent or reserved: raise it, or wait for its reset"
-            )
+            reason = f"budget {refused!r} is spent or reserved: raise it, or wait for its reset"
             note_postponed_request(ctx._held)
             postpone(ctx, reason, wait=self._until_room)
 
@@ -160,16 +164,32 @@ class Admission:
             use.charged = True  # so the request's charges are reported before this is released
             self._uses.append(use)
             # The cluster records a refusal only if the call does not wait.
-            is_admitted = name != refused and await use.admit(0)
-            if not (is_admitted or (wait_ms and await use.admit(wait_ms))):
+            is_admitted = name != refused and await self._admits(use, 0)
+            if not (is_admitted or (wait_ms and await self._admits(use, wait_ms))):
                 self._uses.remove(use)
                 await self._give_back()
                 return name
         return ""
 
+    async def _admits(self, use: Use, wait_ms: int) -> bool:
+        """Ask one budget. End the task if the request names a budget that does not exist."""
+        try:
+            return await use.admit(wait_ms, max(1, self._expected.get(use.name, 0)))
+        except CoordError as error:
+            if error.reason != "LIMIT_NOT_FOUND":
+                raise
+        if use.name in self._given[0]:  # and not only a workflow around the task's own
+            command = cited("coord limit set", use.name, ("--budget", "AMOUNT"))
+            self._ctx._run.reject_unless_spared(
+                f"budget {use.name}",
+                f"a model request names budget {use.name!r}, which does not exist or which this"
+                f" worker may not use. Create it with {command}, or remove it from budget=",
+            )
+        return True
+
     async def _until_room(self, suspend: Suspend) -> None:
         """Suspend the task. While its other steps keep it running, ask again from time to time."""
-        probe, pause_ms = Admission(self._ctx, self._costs), _RECHECK_MS[0]
+        probe, pause_ms = Admission(self._ctx, *self._given), _RECHECK_MS[0]
         try:
             await suspend((), pause_ms)
             while not self._ctx._run.waits.has_timer and await probe._ask(0):
@@ -179,6 +199,14 @@ class Admission:
             raise
         finally:
             probe.release()
+
+
+def _with_outer(ctx: BaseContext, costs: Mapping[str, int]) -> dict[str, int]:
+    """Add the budgets of the workflows around the task's own, which pay for what that one does."""
+    accepted, place = ctx._held.spending.acceptable(costs), ctx._held.claim.workflow
+    if place is not None and (own := [n for name, n in costs.items() if name.endswith(BUDGET)]):
+        return dict.fromkeys(place.limits_around, sum(own)) | accepted
+    return accepted
 
 
 def _in_background(work: Coroutine[Any, Any, None]) -> None:

@@ -105,8 +105,10 @@ class _Worker:
         wait_ms: int,
         for_request: bool = False,
         itemized: bool = False,
+        expected_cost: int = 0,
     ) -> bool:
-        return bool(await self._ask("take", name, cost, use, wait_ms, for_request, itemized))
+        options = for_request, itemized, expected_cost
+        return bool(await self._ask("take", name, cost, use, wait_ms, *options))
 
     async def give_back(
         self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None, charge: int | None

@@ -234,7 +234,14 @@ class _Apart:
         return [wire.entry_to_json(entry) for entry in page]
 
     async def _take_limit(
-        self, name: str, cost: int, use: int, wait_ms: int, for_request: bool, itemized: bool
+        self,
+        name: str,
+        cost: int,
+        use: int,
+        wait_ms: int,
+        for_request: bool,
+        itemized: bool,
+        expected_cost: int,
     ) -> bool:
         limits = self._services.limits
         return await limits.take(
@@ -245,6 +252,7 @@ class _Apart:
             wait_ms=wait_ms,
             for_request=for_request,
             itemized=itemized,
+            expected_cost=expected_cost,
         )
 
     async def _give_limit_back(

@@ -16,9 +16,9 @@ class WorkflowBudget:
     millionths; see `micro`.
 
     Tasks report their spending with `ctx.charge("research/budget", micro("0.02"))`, where
-    "research" is the workflow's name. Once the budget is exhausted, none of the run's tasks start
-    until you raise it, in the code or with `coord limit set`. The other options are those of
-    `coord.client.LimitBudget`.
+    "research" is the workflow's name. Once the budget is exhausted, the run's tasks and metered
+    requests wait until you raise it, in the code or with `coord limit set`. The other options are
+    those of `coord.client.LimitBudget`.
     """
 
     def __init__(
@@ -28,7 +28,7 @@ class WorkflowBudget:
         usd: str = "",
         per: Literal["", "month"] = "",
         timezone: str = "",
-        hard: bool = False,
+        hard: bool | None = None,
     ) -> None:
         if bool(amount) == bool(usd):
             raise TypeError(

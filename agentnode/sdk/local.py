@@ -127,6 +127,7 @@ class _Worker:
         wait_ms: int,
         for_request: bool = False,
         itemized: bool = False,
+        expected_cost: int = 0,
     ) -> bool:
         return True
 

@@ -169,6 +169,7 @@ class Limits:
         wait_ms: Duration = 0,
         for_request: bool = False,
         itemized: bool = False,
+        expected_cost: int = 0,
         timeout_ms: Duration | None = None,
     ) -> bool:
         """Acquire `cost` units of a limit for a task that you hold, waiting up to `wait_ms`.
@@ -179,8 +180,9 @@ class Limits:
         Repeating a call with the same number acquires nothing more. Raises NotFoundError
         (LIMIT_NOT_FOUND) if the limit does not exist.
 
-        With `for_request`, ask a hard budget to admit a model request that costs at most `cost`.
-        Any other limit admits it immediately. `charge` the real cost before you call `give_back`.
+        With `for_request`, ask a budget to admit a model request that costs at most `cost`. A soft
+        one admits it immediately, and one that is not hard reserves `expected_cost` if that is set.
+        Only then must the budget exist. `charge` the real cost before you call `give_back`.
 
         If the lease ends first, a budget is charged `cost` unless the task has ever charged it.
         With `itemized`, it is charged unless the `paid_uses` of a report list this use.
@@ -198,6 +200,7 @@ class Limits:
                 wait_ms=wait_ms,
                 for_request=for_request,
                 itemized=itemized,
+                expected_cost=expected_cost,
             )
 
         deadline = self._core.deadline(timeout_ms, wait_ms=wait_ms)
@@ -327,8 +330,9 @@ def _limit(info: pb.LimitInfo) -> LimitInfo:
 
 
 def _budget(m: pb.Budget) -> LimitBudget:
+    hard = None if m.checked else m.hard
     return LimitBudget(
-        m.amount, m.period_ms, per="month" if m.monthly else "", timezone=m.time_zone, hard=m.hard
+        m.amount, m.period_ms, per="month" if m.monthly else "", timezone=m.time_zone, hard=hard
     )
 
 
@@ -339,7 +343,8 @@ def budget_message(budget: LimitBudget) -> pb.Budget:
         period_ms=budget.period_ms,
         monthly=budget.per == "month",
         time_zone=budget.timezone,
-        hard=budget.hard,
+        hard=bool(budget.hard),
+        checked=budget.hard is None,
     )
 
 

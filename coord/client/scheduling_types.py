@@ -47,14 +47,17 @@ class Charges:
 class LimitBudget:
     """The amount that may be spent per period of wall-clock time, in whole units of your choice.
     With `per="month"`, it resets on the first of the month in `timezone`, an IANA name that
-    defaults to UTC. With no period, it never resets. A `hard` budget also makes running tasks wait,
-    before each metered model request. `Budget` is an alias."""
+    defaults to UTC. With no period, it never resets. `Budget` is an alias.
+
+    By default, the budget is checked before each metered model request, which reserves its expected
+    cost. With `hard=True`, a request reserves the most that it can cost. With `hard=False`, the
+    budget is *soft*: it keeps tasks from starting, but running ones can overspend it."""
 
     amount: int
     period_ms: int = 0
     per: Literal["", "month"] = ""
     timezone: str = ""
-    hard: bool = False
+    hard: bool | None = None
 
     def __init__(
         self,
@@ -63,7 +66,7 @@ class LimitBudget:
         *,
         per: Literal["", "month"] = "",
         timezone: str = "",
-        hard: bool = False,
+        hard: bool | None = None,
     ) -> None:
         if per not in ("", "month"):
             raise ValueError(f'per must be "month", not {per!r}: for other periods, use period_ms')

@@ -70,18 +70,20 @@ class Rate(_message.Message):
     def __init__(self, count: _Optional[int] = ..., period_ms: _Optional[int] = ..., burst: _Optional[int] = ...) -> None: ...
 
 class Budget(_message.Message):
-    __slots__ = ("amount", "period_ms", "monthly", "time_zone", "hard")
+    __slots__ = ("amount", "period_ms", "monthly", "time_zone", "hard", "checked")
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
     PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     MONTHLY_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
     HARD_FIELD_NUMBER: _ClassVar[int]
+    CHECKED_FIELD_NUMBER: _ClassVar[int]
     amount: int
     period_ms: int
     monthly: bool
     time_zone: str
     hard: bool
-    def __init__(self, amount: _Optional[int] = ..., period_ms: _Optional[int] = ..., monthly: _Optional[bool] = ..., time_zone: _Optional[str] = ..., hard: _Optional[bool] = ...) -> None: ...
+    checked: bool
+    def __init__(self, amount: _Optional[int] = ..., period_ms: _Optional[int] = ..., monthly: _Optional[bool] = ..., time_zone: _Optional[str] = ..., hard: _Optional[bool] = ..., checked: _Optional[bool] = ...) -> None: ...
 
 class Breaker(_message.Message):
     __slots__ = ("failures_permille", "min_calls", "open_ms", "window_ms")
@@ -220,7 +222,7 @@ class PauseLimitResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class TakeLimitRequest(_message.Message):
-    __slots__ = ("header", "task_id", "fencing_token", "name", "use", "cost", "wait_ms", "for_request", "itemized")
+    __slots__ = ("header", "task_id", "fencing_token", "name", "use", "cost", "wait_ms", "for_request", "itemized", "expected_cost")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -230,6 +232,7 @@ class TakeLimitRequest(_message.Message):
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     FOR_REQUEST_FIELD_NUMBER: _ClassVar[int]
     ITEMIZED_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_COST_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
     fencing_token: int
@@ -239,7 +242,8 @@ class TakeLimitRequest(_message.Message):
     wait_ms: int
     for_request: bool
     itemized: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., name: _Optional[str] = ..., use: _Optional[int] = ..., cost: _Optional[int] = ..., wait_ms: _Optional[int] = ..., for_request: _Optional[bool] = ..., itemized: _Optional[bool] = ...) -> None: ...
+    expected_cost: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., name: _Optional[str] = ..., use: _Optional[int] = ..., cost: _Optional[int] = ..., wait_ms: _Optional[int] = ..., for_request: _Optional[bool] = ..., itemized: _Optional[bool] = ..., expected_cost: _Optional[int] = ...) -> None: ...
 
 class TakeLimitResponse(_message.Message):
     __slots__ = ("header", "taken")

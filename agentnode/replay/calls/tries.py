@@ -323,7 +323,7 @@ class Tries:
         left_ms = math.inf if due_ms is None else due_ms - run.waits.now_ms()
         keeps_files = is_backoff and self._keeps_files(left_ms)
 
-        def stays() -> bool:  # no timer resumes a task that waits for a hard budget
+        def stays() -> bool:  # no timer resumes a task that waits for a budget
             return keeps_files or (not is_backoff and run.waits.has_timer)
 
         run.waits.add(wait := Pending(slot, signals, due_ms, True, on_end, has_timeout, stays))

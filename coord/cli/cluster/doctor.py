@@ -45,7 +45,7 @@ T = TypeVar("T")
 _NODE_TIMEOUT_MS: Final = 3_000  # a member's address may be unreachable from this machine
 
 # These checks never fail --strict, on which deploys rely, because the cluster itself is healthy.
-_NOT_FAULTS: Final = ("objects", "runs", "undeclared")
+_NOT_FAULTS: Final = ("objects", "runs", "undeclared", "budgets")
 _MAX_TOPICS: Final = 10_000
 
 _NO_LEADER: Final = Missing("the cluster has no leader", "Run this again once it has one.")
@@ -65,16 +65,16 @@ async def doctor(
             "--strict",
             help="Also exit with 1 on warnings and skipped checks. The checks of tokens and of "
             "split brain are exempt if you lack permission to run them. The checks of object "
-            "counts and of dead or parked runs are always exempt.",
+            "counts, of soft budgets and of dead or parked runs are always exempt.",
         ),
     ] = False,
 ) -> None:
     """Check the cluster's health, and suggest a remedy for each finding.
 
     Checks quorum, split brain, alarms, disks, clocks, network delay, the leader's load, versions,
-    certificates, tokens, quotas, object counts, backups, schedules, cleanups, pinned runs, dead and
-    parked runs, the hold after a restore, and data that no declaration owns. Works without a
-    leader. Exits with 1 if it finds a problem, and with 3 if no node responds."""
+    certificates, tokens, quotas, object counts, backups, schedules, budgets, cleanups, pinned runs,
+    dead and parked runs, the hold after a restore, and data that no declaration owns. Works without
+    a leader. Exits with 1 if it finds a problem, and with 3 if no node responds."""
     try:
         async with cli.client() as client:
             evidence = await _collect(client, cli)
@@ -130,6 +130,7 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
         evidence.stalled = await _or_missing(
             runs_with_stalled_cleanups(client, STALLED_CLEANUP_MS, MAX_STALLED)
         )
+        evidence.limits = await _or_missing(client.limits.list())
         evidence.unserved = await _or_missing(unserved_runs(client))
         evidence.parked = await _or_missing(count_parked(client))
         quota = await _or_missing(client.cluster.quota())
@@ -139,7 +140,7 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
     else:
         evidence.level = evidence.queues = evidence.namespace = evidence.unowned = _NO_LEADER
         evidence.tokens = evidence.schedules = evidence.stalled = evidence.unserved = _NO_LEADER
-        evidence.counts = evidence.parked = evidence.partial = _NO_LEADER
+        evidence.counts = evidence.limits = evidence.parked = evidence.partial = _NO_LEADER
     evidence.nodes, evidence.comparison = await asyncio.gather(diagnosing, comparing)
     return evidence
 

@@ -26,13 +26,15 @@ from coord.client.cluster_types import (
 from coord.client.diagnosis.split_brain import Comparison
 from coord.client.diagnosis.unserved import Unserved
 from coord.client.schedules.types import Schedule
+from coord.client.scheduling_types import LimitBudget, LimitInfo
 from coord.client.tasks.parked import ParkedCounts
 from coord.client.topics.types import TopicInfo
 from coord.client.types import QueueInfo, RetentionPolicy
 from coord.common.advice import cited
 from coord.common.cron import CronError, calendar_of
+from coord.common.durations import period_text
 from coord.common.terminal.text import counted
-from coord.core.base.levels import LOWEST_LEVEL
+from coord.core.base.levels import CHECKED_BUDGETS_LEVEL, LOWEST_LEVEL
 
 DAY_MS: Final = 86_400_000
 MIB: Final = 1024 * 1024
@@ -127,6 +129,7 @@ class Evidence:
     unowned: Sequence[tuple[str, str]] | Missing = ()  # each with a remedy
     tokens: Sequence[TokenInfo] | Missing = ()  # of enabled users, oldest first
     schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
+    limits: Sequence[LimitInfo] | Missing = ()
     stalled: Sequence[str] | Missing = ()  # dead runs whose cleanups wait; at most MAX_STALLED
     unserved: Sequence[Unserved] | Missing = ()
     parked: ParkedCounts | Missing = field(default_factory=lambda: ParkedCounts(Counter(), True))
@@ -803,6 +806,37 @@ def _undeclared(evidence: Evidence) -> Iterator[Result]:
     yield Result(Status.OK, "no deploy has paused a schedule")
 
 
+def _budgets(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(limits := evidence.limits, Missing):
+        yield _skipped("soft budgets", limits)
+        return
+    soft = [(one, one.budget) for one in limits if one.budget and one.budget.hard is False]
+    level = evidence.level
+    is_early = not isinstance(level, Missing) and level.level < CHECKED_BUDGETS_LEVEL
+    first = "finish the upgrade and " if is_early else ""
+    for limit, budget in soft[:_MAX_SHOWN]:
+        yield Result(
+            Status.WARNING,
+            f"budget {limit.name!r} is soft, so running tasks can overspend it",
+            f"To check it before each metered request, {first}run {_set_again(limit, budget)}.",
+        )
+    if (more := len(soft) - _MAX_SHOWN) > 0:
+        message = f"soft as well: {counted(more, 'budget')}"
+        yield Result(Status.WARNING, message, "See `coord limit list`.")
+    yield Result(Status.OK, "no budget is soft")
+
+
+def _set_again(limit: LimitInfo, budget: LimitBudget) -> str:
+    """Return the command that repeats all settings of a budget, except --soft."""
+    per = budget.per or (period_text(budget.period_ms) if budget.period_ms else "")
+    options: dict[str, str | int] = {"--budget": budget.amount, "--per": per}
+    options |= {"--timezone": budget.timezone, "--by": limit.by}
+    if breaker := limit.breaker:
+        options |= {"--breaker": breaker.failures_permille, "--min-calls": breaker.min_calls}
+        options |= {"--open": breaker.open_ms, "--window": breaker.window_ms}
+    return cited("coord limit set", limit.name, *[one for one in options.items() if one[1]])
+
+
 def _is_stuck(schedule: Schedule, now_ms: int) -> bool:
     """Return whether a schedule has already passed a due time that is still to come. The leader
     never reports such a schedule as active, so those are fine even if our own clock is behind."""
@@ -900,6 +934,7 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "ownership": _ownership,
     "schedules": _schedules,
     "undeclared": _undeclared,
+    "budgets": _budgets,
     "cleanups": _cleanups,
     "releases": _releases,
     "runs": _runs,

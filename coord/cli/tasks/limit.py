@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 import time
+from collections.abc import Mapping
 from dataclasses import asdict, replace
 from typing import Annotated, Any
 
@@ -31,6 +32,7 @@ from coord.common.advice import cited
 from coord.common.durations import period_text
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import duration
+from coord.core.scheduling.limits.rates import default_burst
 
 app = group("limit", "Named limits that tasks share: slots, rates, budgets, circuit breakers.")
 
@@ -44,6 +46,8 @@ Key = Annotated[
         show_default="the whole limit",
     ),
 ]
+
+_KINDS = {None: "", True: ", hard", False: ", soft"}  # by `LimitBudget.hard`
 
 COLUMNS = (
     Column("limit", wraps=True),
@@ -128,7 +132,16 @@ async def set_limit(
         bool,
         typer.Option(
             "--hard",
-            help="With --budget: also make running tasks wait, before each metered model request.",
+            help="With --budget: have each metered model request reserve the most that it can "
+            "cost, instead of its expected cost.",
+        ),
+    ] = False,
+    soft: Annotated[
+        bool,
+        typer.Option(
+            "--soft",
+            help="With --budget: check it only when a task starts or resumes, instead of before "
+            "each metered model request. Running tasks can then overspend it.",
         ),
     ] = False,
     breaker: Annotated[
@@ -203,10 +216,10 @@ async def set_limit(
 ) -> None:
     """Create a limit, or replace all of its settings.
 
-    Settings that you omit are removed. Current usage and spending are kept, and running tasks are
-    not affected. Changing a budget's --per or --by resets its spending, so on a terminal the
-    command asks first."""
-    has_settings = any((slots, per_time, burst, per, timezone, hard, breaker, by))
+    Settings that you omit are removed. Current usage and spending are kept, unless you change a
+    budget's --per or --by. Before it removes a setting or discards spending, the command asks on a
+    terminal, and otherwise exits with 2 unless you pass --yes."""
+    has_settings = any((slots, per_time, burst, per, timezone, hard, soft, breaker, by))
     if amount is not None:
         if key is not None or budget is not None or has_settings:
             why = "to change other settings, or the amount of one key, use --budget"
@@ -225,14 +238,22 @@ async def set_limit(
         raise CommandError("specify what to limit: --slots, --rate, --budget or --breaker", USAGE)
     if (burst and not per_time) or (per and budget is None):
         raise CommandError("--burst requires --rate, and --per requires --budget", USAGE)
-    if budget is None and (timezone or hard):
-        raise CommandError("--timezone and --hard require --budget", USAGE)
-    wanted_budget = _budget(budget, per, timezone, hard=hard) if budget else None
+    if budget is None and (timezone or hard or soft):
+        raise CommandError("--timezone, --soft and --hard require --budget", USAGE)
+    if hard and soft:
+        raise CommandError("--hard and --soft cannot be combined", USAGE)
+    kind = hard if hard or soft else None
+    wanted_budget = _budget(budget, per, timezone, hard=kind) if budget else None
     wanted_rate = rate(per_time, burst) if per_time else None
     async with cli.client() as client:
         before = await _existing(client, name)
-        if before is not None and not yes and sys.stdin is not None and sys.stdin.isatty():
-            _confirm_reset(cli, before, wanted_budget, by)
+        losses = []
+        if before is not None:
+            given = {"slots": slots, "rate": per_time, "burst": burst, "budget": budget, "per": per}
+            given |= {"timezone": timezone, "hard": hard or soft, "breaker": breaker, "by": by}
+            losses = _losses(before, given, wanted_budget, by)
+            if losses and not yes:
+                _confirm_losses(cli, before, losses)
         await client.limits.set(
             name,
             slots=slots,
@@ -242,12 +263,12 @@ async def set_limit(
             by=by,
         )
         after = await client.limits.get(name)
-    if before is not None:
-        _warn_of_losses(before, after)
+    if yes and losses:
+        note(f"warning: this {' and '.join(losses)}")
     show(cli, after)
 
 
-def _budget(amount: int, per: str, timezone: str, *, hard: bool) -> LimitBudget:
+def _budget(amount: int, per: str, timezone: str, *, hard: bool | None) -> LimitBudget:
     if per.strip().lower() == "month":
         return LimitBudget(amount, per="month", timezone=timezone, hard=hard)
     if timezone:
@@ -276,23 +297,34 @@ async def _set_amount(cli: Remote, name: str, amount: int) -> None:
         show(cli, await client.limits.get(name))
 
 
-def _confirm_reset(cli: Remote, before: LimitInfo, budget: LimitBudget | None, by: str) -> None:
-    """Ask before a change that discards what a budget has spent."""
-    old = before.budget
-    if old is None or (budget is not None and (before.by, _period(old)) == (by, _period(budget))):
-        return
-    note(f"limit {before.name!r} has {_describe(old, before.by)}")
-    note(f"it would have {_describe(budget, by)}, and its spending would be discarded")
-    note("to change only the amount, use --amount instead of --budget")
+def _losses(
+    before: LimitInfo, given: Mapping[str, object], budget: LimitBudget | None, by: str
+) -> list[str]:
+    """Describe what replacing a limit would drop. `given` has the values of the options."""
+    had: dict[str, object] = {
+        part: getattr(before, part) for part in ("slots", "rate", "budget", "breaker", "by")
+    }
+    if (pace := before.rate) and given["rate"]:
+        had["burst"] = pace.burst != default_burst(pace.count, pace.period_ms)
+    if (old := before.budget) and budget:
+        had |= {"per": _period(old), "timezone": old.timezone, "hard": old.hard}
+    omitted = [f"--{part}" for part, value in had.items() if value and not given[part]]
+    losses = [f"removes {', '.join(omitted)}"] if omitted else []
+    may_have_spent = before.spent or before.by  # each key has its own spending
+    if old and may_have_spent and (before.by, _period(old)) != (by, budget and _period(budget)):
+        losses.append("discards what was spent")
+    return losses
+
+
+def _confirm_losses(cli: Remote, before: LimitInfo, losses: list[str]) -> None:
+    text = f"replacing limit {before.name!r} {' and '.join(losses)}"
+    keep = "repeat the settings that you want to keep"
+    if before.budget is not None:
+        keep += ", or change only the amount with --amount"
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise CommandError(f"{text}, so nothing was changed: {keep}. To confirm, pass --yes", USAGE)
+    note(f"{text}; to avoid that, {keep}")
     confirm(cli, "Replace the limit")
-
-
-def _describe(budget: LimitBudget | None, by: str) -> str:
-    if budget is None:
-        return "no budget"
-    period = f"per {_period(budget)}" if _period(budget) else "that never resets"
-    scope = f"for each value of {by!r}" if by else "shared by all tasks"
-    return f"a budget of {budget.amount:,} {period}, {scope}"
 
 
 async def _existing(client: Client, name: str) -> LimitInfo | None:
@@ -300,20 +332,6 @@ async def _existing(client: Client, name: str) -> LimitInfo | None:
         return await client.limits.get(name)
     except NotFoundError, PermissionDeniedError:
         return None
-
-
-def _warn_of_losses(before: LimitInfo, after: LimitInfo) -> None:
-    for part in ("slots", "rate", "budget", "breaker", "by"):
-        if getattr(before, part) and not getattr(after, part):
-            note(f"warning: --{part} was not repeated, so that setting was removed")
-    old, new = before.budget, after.budget
-    if not (old and new):
-        return
-    if (before.by, _period(old)) != (after.by, _period(new)):
-        note("warning: --by or --per has changed, so spending starts again at 0")
-    for part in ("timezone", "hard"):
-        if getattr(old, part) and not getattr(new, part):
-            note(f"warning: --{part} was not repeated, so that setting was removed")
 
 
 @remote(app, "unset")
@@ -481,7 +499,8 @@ def limit_json(limit: LimitInfo) -> dict[str, Any]:
             "period_ms": budget.period_ms,
             "per": budget.per or None,
             "timezone": budget.timezone or None,
-            "hard": budget.hard,
+            "hard": bool(budget.hard),
+            "soft": budget.hard is False,
             "spent": limit.spent,
             "resets_at_unix_ms": limit.resets_at_unix_ms,
         },
@@ -566,5 +585,5 @@ def rate_text(rate: Rate) -> str:
 
 def budget_text(budget: LimitBudget, spent: int | None) -> str:
     per = f" per {_period(budget)}" if _period(budget) else ""
-    per += (f" ({budget.timezone})" if budget.timezone else "") + (", hard" if budget.hard else "")
+    per += (f" ({budget.timezone})" if budget.timezone else "") + _KINDS[budget.hard]
     return f"{'' if spent is None else f'{spent} of '}{budget.amount}{per}"

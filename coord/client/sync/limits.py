@@ -99,6 +99,7 @@ class Limits:
         wait_ms: Duration = 0,
         for_request: bool = False,
         itemized: bool = False,
+        expected_cost: int = 0,
         timeout_ms: Duration | None = None,
     ) -> bool:
         """Acquire `cost` units of a limit for a task that you hold, waiting up to `wait_ms`.
@@ -109,8 +110,9 @@ class Limits:
         Repeating a call with the same number acquires nothing more. Raises NotFoundError
         (LIMIT_NOT_FOUND) if the limit does not exist.
 
-        With `for_request`, ask a hard budget to admit a model request that costs at most `cost`.
-        Any other limit admits it immediately. `charge` the real cost before you call `give_back`.
+        With `for_request`, ask a budget to admit a model request that costs at most `cost`. A soft
+        one admits it immediately, and one that is not hard reserves `expected_cost` if that is set.
+        Only then must the budget exist. `charge` the real cost before you call `give_back`.
 
         If the lease ends first, a budget is charged `cost` unless the task has ever charged it.
         With `itemized`, it is charged unless the `paid_uses` of a report list this use."""
@@ -123,6 +125,7 @@ class Limits:
                 wait_ms=wait_ms,
                 for_request=for_request,
                 itemized=itemized,
+                expected_cost=expected_cost,
                 timeout_ms=timeout_ms,
             )
         )

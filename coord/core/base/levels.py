@@ -352,5 +352,9 @@ SPARING_LEVEL: Final = 15
 """New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""
 FOLLOW_CODE_LEVEL: Final = 15
 """Schedules, rates and budgets follow what the connected workers declare."""
+CHECKED_BUDGETS_LEVEL: Final = 15
+"""Budgets can be checked, and a model request is refused if its budget does not exist."""
+EXACT_RATES_LEVEL: Final = 15
+"""Setting a rate keeps all that was used of it, including fractions."""
 DEFAULT_PINS_LEVEL: Final = 15
 """Workers pin releases by default, and a run that began unpinned stays unpinned."""

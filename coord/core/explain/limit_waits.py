@@ -1,6 +1,6 @@
 """The limits that a running attempt waits for, in a `ctx.limit` block or before a model request.
 
-The state records which hard budgets have refused a request. A block's wait is a long poll that
+The state records which budgets have refused a request. A block's wait is a long poll that
 reaches the log only once the limit has room, so the leader passes these waits in."""
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def report_limit_waits(
         own = [held_by_limit(one, holders_of(state, queue, one, caller)) for one in wait.obstacles]
         said = f"its handler is waiting for limit {wait.name!a}"
         if wait.is_request:
-            said = f"a model request is waiting for hard budget {wait.name!a}"
+            said = f"a model request is waiting for budget {wait.name!a}"
         own = own or [_turn(wait)]
         found.append((AWAITS_LIMIT, f"{said}: {', and '.join(one.why for one in own)}"))
         found += [(one.reason, "") for one in own]

@@ -22,7 +22,9 @@ from coord.core.base.bounds import (
 )
 from coord.core.base.context import Context
 from coord.core.base.levels import (
+    CHECKED_BUDGETS_LEVEL,
     DECLARATIONS_LEVEL,
+    EXACT_RATES_LEVEL,
     EXACT_RESTORE_LEVEL,
     FOLLOW_CODE_LEVEL,
     KEYED_LIMITS_LEVEL,
@@ -33,7 +35,7 @@ from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, session_not_found, session_required
 from coord.core.base.request import Done, labels_of
-from coord.core.base.table import GivenRow
+from coord.core.base.table import GivenRow, Row
 from coord.core.domain import CommandSpec, Domain, Holding, Trim
 from coord.core.scheduling import legacy
 from coord.core.scheduling.declarations import Declaration, Declared, without_declarer
@@ -117,6 +119,7 @@ class SetLimit:
     month_offsets: tuple[int, ...] = field(default=(), hash=False)  # see `Months`
     hard: bool = False
     declarer: LimitDeclarer | None = field(default=None, hash=False)
+    checked: bool = False
 
 
 def _validate_set_limit(command: SetLimit, level: int) -> Rejected | None:
@@ -175,6 +178,10 @@ def _without_origin(command: SetLimit) -> None:
     command.declarer = None
 
 
+def _without_check(command: SetLimit) -> None:
+    command.checked = False
+
+
 def _validate_breaker(command: SetLimit) -> Rejected | None:
     return (
         check_range("failures_permille", command.failures_permille, 1, 1_000)
@@ -223,7 +230,8 @@ def _setting_in(command: SetLimit) -> Setting | None:
     if command.budget is None or command.declarer is None:
         return None
     months = (command.monthly, command.time_zone)
-    numbers = budget_numbers(command.budget, command.budget_period_ms, *months, command.hard)
+    kind = (command.hard, command.checked)
+    numbers = budget_numbers(command.budget, command.budget_period_ms, *months, *kind)
     return Setting(numbers, command.by, command.month_offsets, is_versioned)
 
 
@@ -259,6 +267,10 @@ def _declare(
         stays = setting.numbers[0] == BUDGET or limit.budget is not None
         stays = stays or (declarer.is_restart and limit.rate is not None)
         origin = Origin(is_overridden=stays and not limits.has_setting(limit, setting))
+        if limit.budget is not None and limits.has_setting(limit, setting.unchecked()):
+            # The code is unchanged, so its budget stays soft until it declares another one.
+            limit = tables.limits.edit(name)
+            origin = limit.origin = Origin((setting,))
     queues_of, is_worker = partial(tables.mentions.queues, name), bool(declarer.queue)
     if setting is not None and (
         setting.is_versioned or origin.accepts(setting, queues_of, is_worker=is_worker)
@@ -278,9 +290,15 @@ def follow_workers(ctx: Context, tables: SchedulingTables, name: Name) -> None:
 
 def _set_origin(ctx: Context, tables: SchedulingTables, name: Name, origin: Origin) -> None:
     limit = tables.limits.edit(name)
-    limit.origin = origin
+    before, limit.origin = limit.origin, origin
+    if limit.budget is not None and before is not None and _in_effect(before) == _in_effect(origin):
+        return
     if origin.settings and not origin.is_overridden:
         _apply_setting(ctx, tables, limit, origin.settings[-1])
+
+
+def _in_effect(origin: Origin) -> Row | None:
+    return origin.settings[-1].numbers if origin.settings else None
 
 
 def _apply_setting(ctx: Context, tables: SchedulingTables, old: Limit, setting: Setting) -> None:
@@ -293,10 +311,10 @@ def _apply_setting(ctx: Context, tables: SchedulingTables, old: Limit, setting: 
     if old.budget is None:
         wanted.rate = Rate(*numbers)
     else:
-        amount, period_ms, monthly, time_zone, hard = numbers
+        amount, period_ms, monthly, time_zone, hard, checked = numbers
         months = Months(time_zone, setting.month_offsets or (0,)) if monthly else None
         budget = wanted.budget = LimitBudget(amount, period_ms, months=months, is_hard=hard)
-        budget.carried_into = old.budget.carried_into
+        budget.carried_into, budget.is_checked = old.budget.carried_into, checked
         if not budgets.have_equal_periods(old.budget, budget):
             budget.carried_into = budgets.period_at(budget, ctx.wall_ms)
     _change_limit(ctx, tables, wanted)
@@ -320,12 +338,12 @@ def _change_limit(ctx: Context, tables: SchedulingTables, wanted: Limit) -> Reje
     limit = tables.limits.edit(name)
     if refused := check_overrides_kept(tables, limit, wanted):
         return refused
+    has_admitted = limit.budget is not None and not limit.budget.is_soft
     if limit.by or wanted.by:
         _set_keyed(ctx, tables, limit, wanted)
     else:
-        limits.adopt(limit, wanted, ctx.now_ms)
-    was_hard = name[1] in tables.hard_budgets.get(name[0], ())
-    if was_hard and not (wanted.budget is not None and wanted.budget.is_hard):
+        limits.adopt(limit, wanted, ctx.now_ms, exact=ctx.level >= EXACT_RATES_LEVEL)
+    if has_admitted and (wanted.budget is None or wanted.budget.is_soft):
         begin_rekeying(ctx, tables, name, limit.by)  # which releases the tasks that it has refused
     index_limit(tables, name)
     ctx.announce(SchedulingEvent.LIMIT_FREED, name)
@@ -344,7 +362,7 @@ def _set_keyed(ctx: Context, tables: SchedulingTables, limit: Limit, wanted: Lim
     if not limit.by and ctx.level >= EXACT_RESTORE_LEVEL:
         limit.version = 0  # its row stores none
     limit.rate = limit.budget = limit.breaker = None
-    limits.adopt(limit, wanted, ctx.now_ms)
+    limits.adopt(limit, wanted, ctx.now_ms, exact=ctx.level >= EXACT_RATES_LEVEL)
     begin_rekeying(ctx, tables, limit.name, before)
     refresh_first_keys(ctx, tables, limit)
 
@@ -358,6 +376,7 @@ def limit_in(name: Name, command: SetLimit) -> Limit:
         limit.rate = Rate(count, period_ms, burst)
     if command.budget is not None:
         limit.budget = LimitBudget(command.budget, command.budget_period_ms, is_hard=command.hard)
+        limit.budget.is_checked = command.checked and not command.hard
         if command.monthly:
             limit.budget.months = Months(command.time_zone, command.month_offsets or (0,))
     if command.has_breaker:
@@ -377,6 +396,7 @@ SET_LIMIT: Final = CommandSpec(
         Trim(DECLARATIONS_LEVEL, without_declarer, optional=True),
         Trim(PLANS_LEVEL, _without_plan),
         Trim(FOLLOW_CODE_LEVEL, _without_origin, optional=True),
+        Trim(CHECKED_BUDGETS_LEVEL, _without_check, optional=True),
     ),
 )
 

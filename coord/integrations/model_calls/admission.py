@@ -1,4 +1,4 @@
-"""Holds back an HTTP request to a model until its hard budgets have admitted it."""
+"""Holds back an HTTP request to a model until its budgets have admitted it."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from coord.integrations.model_calls.prompts import Prompt, output_limit, read_pr
 from coord.integrations.model_calls.unlisted import UnlistedRequest, is_known_to_bill
 
 _MAX_OUTPUT_TOKENS: Final = 128_000  # for a request that sets no limit
+_EXPECTED_OUTPUT_TOKENS: Final = 4_000  # the same, for a budget that is not hard
 _HIDDEN_INPUT_TOKENS: Final = 1_000  # what a provider adds, such as instructions for using tools
 _EVERYTHING: Final = 10**15
 _UNREAD_S: Final = 30
@@ -113,19 +114,24 @@ def _admission_for(request: Any) -> Admission | None:
         if not is_known_to_bill(request):
             return None
         found = Prompt("", Tokens(0, 1)), body if isinstance(body := body_of(request), dict) else {}
+    # A token has at least a byte.
+    most = Tokens(len(request.content) + _HIDDEN_INPUT_TOKENS, _output(*found, _MAX_OUTPUT_TOKENS))
+    expected = Tokens(found[0].estimate.input, _output(*found, _EXPECTED_OUTPUT_TOKENS))
+    return Admission(ctx, _costs(prices, most), _costs(prices, expected))
+
+
+def _costs(prices: Prices, tokens: Tokens) -> dict[str, int]:
     try:
-        costs = amounts(prices, _most_tokens(*found, len(request.content)))
+        return amounts(prices, tokens)
     except Exception:  # the exchange reports a price function that fails
-        costs = dict.fromkeys(prices, _EVERYTHING)
-    return Admission(ctx, costs)
+        return dict.fromkeys(prices, _EVERYTHING)
 
 
-def _most_tokens(prompt: Prompt, body: dict[str, Any], size: int) -> Tokens:
-    """Return the most that a request of `size` bytes can be billed. A token has at least a byte."""
+def _output(prompt: Prompt, body: dict[str, Any], default: int) -> int:
+    """Return the output tokens that a request allows, with `default` for an answer without limit."""
     config = body.get("generationConfig")
     counts = body.get("n"), config.get("candidateCount") if isinstance(config, dict) else None
     answers = max([1, *(one for one in counts if type(one) is int)])
     if isinstance(texts := body.get("prompt"), list) and texts and type(texts[0]) is not int:
         answers *= len(texts)  # each prompt of a legacy completion has its own answers
-    output = (output_limit(body) or _MAX_OUTPUT_TOKENS) if prompt.estimate.output else 0
-    return Tokens(size + _HIDDEN_INPUT_TOKENS, answers * output)
+    return answers * (output_limit(body) or default) if prompt.estimate.output else 0

@@ -4,23 +4,20 @@ from __future__ import annotations
 
 import functools
 import inspect
-import threading
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-from agentnode import AsyncTaskContext, TaskContext, current_context
-from agentnode.base.logs import get_logger
+from agentnode import current_context
 from agentnode.base.lost_hooks import warn_of_lost_hooks
 from agentnode.base.spending import MAX_METERED_BUDGETS, metered_budgets
-from agentnode.handler.current import has_run_handlers
 from coord.integrations.model_calls.budgets import Budgets, check_budgets, prices_of
 from coord.integrations.model_calls.http import is_observable
+from coord.integrations.model_calls.threads import caller, watch_threads
 from coord.integrations.model_calls.watching import Role, Watch
 
 _Client = TypeVar("_Client")
 
 _GOOGLE_HTTP: Final = ("_httpx_client", "_async_httpx_client")
-_POOL_THREADS: Final = ("ThreadPoolExecutor", "asyncio_")  # the starts of their names
 
 
 def metered(client: _Client, budget: Budgets = None) -> _Client:
@@ -28,7 +25,9 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
     to `budget`. Outside a handler, it behaves like the original, whose connections it shares.
 
     `client` is a blocking or async client of `openai`, `anthropic` or `google-genai`. `budget`
-    names the budget that the tokens are charged to, or maps several names to prices.
+    names the budget that the tokens are charged to, or maps several names to prices. A request
+    waits while a budget is spent. It is refused if a budget does not exist, or if it comes from a
+    thread that a handler has started without its context.
 
     Each request counts, including the client's own retries. One that is rejected is not charged,
     and one that is interrupted is charged an estimate. A rate-limit error is also an `Overloaded`,
@@ -38,6 +37,7 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
     if len(metered_budgets) < MAX_METERED_BUDGETS:
         metered_budgets.update(budgets)
     warn_of_lost_hooks()  # a loss may be why a client is rejected below
+    watch_threads()
     given: Any = client
     if is_observable(getattr(given, "_client", None)) and hasattr(given, "with_options"):
         return _watch_requests(given.copy(), budget)
@@ -51,32 +51,15 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
     )
 
 
-def _caller() -> AsyncTaskContext | TaskContext | None:
-    """Return the handler that makes a call. A thread pool does not pass it on."""
-    ctx, thread = current_context(), threading.current_thread()
-    if ctx is None and has_run_handlers.is_set() and thread.name.startswith(_POOL_THREADS):
-        _warn_of_thread_pool()
-    return ctx
-
-
-@functools.cache  # once in each process
-def _warn_of_thread_pool() -> None:
-    get_logger("agentnode.task").warning(
-        "a metered client was called in a thread pool, where no task is known, so such calls are"
-        " neither recorded nor charged. In a handler, use asyncio.to_thread(f) or"
-        " pool.submit(contextvars.copy_context().run, f)"
-    )
-
-
 def _watched(function: Callable[..., Any], budget: Budgets) -> Callable[..., Any]:
     @functools.wraps(function)
     def blocking(*args: Any, **kwargs: Any) -> Any:
-        with Watch(_caller(), Role.CLIENT, budget):
+        with Watch(caller(), Role.CLIENT, budget):
             return function(*args, **kwargs)
 
     @functools.wraps(function)
     async def asynchronous(*args: Any, **kwargs: Any) -> Any:
-        with Watch(_caller(), Role.CLIENT, budget):
+        with Watch(caller(), Role.CLIENT, budget):
             return await function(*args, **kwargs)
 
     return asynchronous if inspect.iscoroutinefunction(inspect.unwrap(function)) else blocking

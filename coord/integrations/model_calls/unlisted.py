@@ -1,7 +1,7 @@
 """Requests of a metered client to endpoints that are not known to be model calls.
 
 Most of them, such as file uploads, are free. So nothing is recorded for one unless its response
-reports usage. From then on, hard budgets admit this process's requests to that endpoint."""
+reports usage. From then on, budgets admit this process's requests to that endpoint."""
 
 from __future__ import annotations
 

@@ -104,6 +104,7 @@ def _set_limit(m: pb.SetLimitRequest) -> SetLimit:
         time_zone=budget.time_zone,
         month_offsets=tuple(m.month_offsets[: MAX_OFFSETS + 1]),  # enough to be refused
         hard=budget.hard,
+        checked=budget.checked,
         declarer=LimitDeclarer(by.queue, by.is_restart) if m.HasField("declarer") else None,
     )
 
@@ -113,7 +114,16 @@ def _pause_limit(m: pb.PauseLimitRequest) -> PauseLimit:
 
 
 def _take_limit(m: pb.TakeLimitRequest) -> TakeLimit:
-    return TakeLimit(m.task_id, m.fencing_token, m.name, m.use, m.cost, m.for_request, m.itemized)
+    return TakeLimit(
+        m.task_id,
+        m.fencing_token,
+        m.name,
+        m.use,
+        m.cost,
+        m.for_request,
+        m.itemized,
+        m.expected_cost,
+    )
 
 
 def _return_limit(m: pb.ReturnLimitRequest) -> ReturnLimit:

@@ -18,7 +18,7 @@ _MOST: Final = 1 << 62  # rows hold 64 bits
 class LimitBudget:
     """`amount` for each period of wall time: `period_ms`, or one of the `months`. With neither, it
     never resets. `period`: the number of the present one; wall time may go back, the period does
-    not. See `coord.core.tasks.attempts.hard_budgets` for `is_hard`.
+    not. See `coord.core.tasks.attempts.hard_budgets` for `is_hard` and `is_checked`.
     `carried_into`: the period in which a declaration changed the length of the periods."""
 
     amount: int
@@ -29,13 +29,21 @@ class LimitBudget:
     months: Months | None = None
     is_hard: bool = False
     carried_into: int | None = None
+    is_checked: bool = False  # never together with `is_hard`
+
+    @property
+    def is_soft(self) -> bool:
+        """True if the budget only keeps tasks from starting, and admits every model request."""
+        return not (self.is_hard or self.is_checked)
 
 
 def budget_row(budget: LimitBudget) -> Row:
     """The budget as a part of a row."""
     row = (budget.amount, budget.period_ms, budget.period, budget.spent)
-    if budget.months is not None or budget.is_hard or budget.carried_into is not None:
+    if budget.months is not None or not budget.is_soft or budget.carried_into is not None:
         more = (budget.published_at, budget.months and tuple(budget.months), budget.is_hard)
+        if budget.is_checked:
+            return (*row, *more, budget.carried_into, True)
         return (*row, *more) if budget.carried_into is None else (*row, *more, budget.carried_into)
     return row if budget.published_at is None else (*row, budget.published_at)
 
@@ -52,7 +60,7 @@ def adopted(old: LimitBudget | None, wanted: LimitBudget) -> LimitBudget:
     """Return a budget with the wanted settings. It keeps the old one's spending if their periods
     are of the same length, which months are in every time zone, or if a declaration changes it."""
     new = LimitBudget(wanted.amount, wanted.period_ms, months=wanted.months, is_hard=wanted.is_hard)
-    new.carried_into = wanted.carried_into
+    new.carried_into, new.is_checked = wanted.carried_into, wanted.is_checked
     if old is not None and have_equal_periods(old, new):
         new.period, new.spent, new.published_at = old.period, old.spent, old.published_at
     elif old is not None and new.carried_into is not None:

@@ -142,8 +142,14 @@ def state_of(tables: SchedulingTables, name: KeyName, now_ms: int) -> tuple[Limi
     if key is not None and key.version == wanted.version:
         return key.limit, key.in_use
     limit = _unused(tables, name) if key is None else limit_with(name[0], parts_row(key.limit))
-    limits.adopt(limit, wanted, now_ms)
+    _adopt(limit, wanted, now_ms)
     return limit, 0 if key is None else key.in_use
+
+
+def _adopt(own: Limit, wanted: Limit, now_ms: int) -> None:
+    """Give a key the numbers of its limit. That may be long after the limit was set, so the level
+    at that time decides, and not the present one."""
+    limits.adopt(own, wanted, now_ms, exact=wanted.origin is not None)
 
 
 def _unused(tables: SchedulingTables, name: KeyName) -> Limit:
@@ -243,7 +249,7 @@ def pause_key(ctx: Context, tables: SchedulingTables, name: KeyName, for_ms: int
 
 def apply_override(ctx: Context, tables: SchedulingTables, name: KeyName) -> None:
     """Update a key whose override has changed. Its spending stays counted."""
-    limits.adopt(_open(ctx, tables, name).limit, _wanted_for(tables, name), ctx.now_ms)
+    _adopt(_open(ctx, tables, name).limit, _wanted_for(tables, name), ctx.now_ms)
     look(ctx, tables, name)
     ctx.announce(SchedulingEvent.KEY_FREED, subject_of(name))
 
@@ -277,7 +283,7 @@ def _open(ctx: Context, tables: SchedulingTables, name: KeyName) -> LimitKey:
         key = LimitKey(name, _unused(tables, name), wanted.version)
         tables.limit_keys.insert(name, key)
     ctx.wall_timers.disarm(KEY_TIMER, name)  # its budget may have other periods now
-    limits.adopt(key.limit, wanted, ctx.now_ms)
+    _adopt(key.limit, wanted, ctx.now_ms)
     key.version = wanted.version
     return key
 

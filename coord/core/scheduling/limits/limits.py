@@ -114,7 +114,8 @@ def has_setting(limit: Limit, setting: Setting) -> bool:
         numbers = rate and rate_numbers(rate.count, rate.period_ms, rate.burst)
         return numbers == setting.numbers
     months = (budget.months is not None, "" if budget.months is None else budget.months.time_zone)
-    numbers = budget_numbers(budget.amount, budget.period_ms, *months, budget.is_hard)
+    kind = (budget.is_hard, budget.is_checked)
+    numbers = budget_numbers(budget.amount, budget.period_ms, *months, *kind)
     return (numbers, limit.by) == (setting.numbers, setting.by)
 
 
@@ -123,20 +124,22 @@ def _numbers(limit: Limit) -> Row:
     return (
         limit.slots,
         rate and (rate.count, rate.period_ms, rate.burst),
-        budget and (budget.amount, budget.period_ms, budget.months, budget.is_hard),
+        budget and (budget.amount, budget.period_ms, budget.months, budget.is_hard, budget.is_soft),
         breaker and numbers_of(breaker),
     )
 
 
-def adopt(limit: Limit, wanted: Limit, now_ms: int) -> None:
+def adopt(limit: Limit, wanted: Limit, now_ms: int, *, exact: bool) -> None:
     """Give a limit the parts of another one. What is in use, was spent or has failed still counts
-    where it can be compared: not if a budget has other periods, or a breaker other numbers."""
+    where it can be compared: not if a budget has other periods, or a breaker other numbers.
+    See `rates.changed` for `exact`."""
     rate, budget, breaker = wanted.rate, wanted.budget, wanted.breaker
     limit.slots = wanted.slots
     if rate is None:
         limit.rate = None
     else:
-        limit.rate = rates.changed(limit.rate, now_ms, rate.count, rate.period_ms, rate.burst)
+        numbers = (rate.count, rate.period_ms, rate.burst)
+        limit.rate = rates.changed(limit.rate, now_ms, *numbers, exact=exact)
     limit.budget = budget and budgets.adopted(limit.budget, budget)
     if breaker is None:
         limit.breaker = None

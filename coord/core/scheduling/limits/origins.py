@@ -38,6 +38,10 @@ class Setting(NamedTuple):
     month_offsets: tuple[int, ...] = ()
     is_versioned: bool = False  # it applies while its version is current
 
+    def unchecked(self) -> Setting:
+        """Return a budget as it was stored before budgets could be checked."""
+        return self._replace(numbers=(*self.numbers[:-1], False))
+
 
 class Origin(NamedTuple):
     """The last of the `settings` is in effect, unless an operator has overridden it. Only workers
@@ -83,9 +87,11 @@ def rate_numbers(count: int, period_ms: int, burst: int) -> Row:
     return (RATE, count, period_ms, burst or default_burst(count, max(period_ms, 1)))
 
 
-def budget_numbers(amount: int, period_ms: int, monthly: bool, time_zone: str, hard: bool) -> Row:
+def budget_numbers(
+    amount: int, period_ms: int, monthly: bool, time_zone: str, hard: bool, checked: bool
+) -> Row:
     """Return the `Setting.numbers` of a budget."""
-    return (BUDGET, amount, period_ms, monthly, time_zone, hard)
+    return (BUDGET, amount, period_ms, monthly, time_zone, hard, checked and not hard)
 
 
 def origin_row(origin: Origin) -> Row:

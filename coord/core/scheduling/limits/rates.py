@@ -68,10 +68,21 @@ def recovers_at_ms(rate: Rate) -> int:
     return -(-rate.arrival // rate.count)
 
 
-def changed(rate: Rate | None, now_ms: int, count: int, period_ms: int, burst: int) -> Rate:
-    """The rate with other numbers. What was used of the old one counts for the new one."""
-    owed = 0 if rate is None else _ahead(rate, now_ms) // rate.period_ms
-    return Rate(count, period_ms, burst, now_ms * count + min(owed, burst) * period_ms)
+def changed(
+    rate: Rate | None, now_ms: int, count: int, period_ms: int, burst: int, *, exact: bool = True
+) -> Rate:
+    """The rate with these numbers. What was used of the old one counts for the new one: all of it
+    if the rate is the same, and otherwise up to the burst. Logs from before EXACT_RATES_LEVEL are
+    not `exact`: they keep only whole units, up to the burst."""
+    if rate is None:
+        owed = 0
+    elif not exact:
+        owed = min(_ahead(rate, now_ms) // rate.period_ms, burst) * period_ms
+    else:
+        owed = -(-_ahead(rate, now_ms) * period_ms // rate.period_ms)
+        if count * rate.period_ms != rate.count * period_ms:
+            owed = min(owed, burst * period_ms)
+    return Rate(count, period_ms, burst, now_ms * count + owed)
 
 
 def _ahead(rate: Rate, now_ms: int) -> int:

@@ -35,8 +35,7 @@ class Accounts:
 
     def is_tenants(self, name: str) -> bool:
         """Return whether the task's queue charges tenants by this name."""
-        charged_by = self.tables.queues[self.task.queue].fairness_charge
-        return name == TOKENS and charged_by == FairnessCharge.TOKENS
+        return _is_tenants(self.tables, self.task, name)
 
     def charge(self, name: str, amount: int, *, draws: bool = False) -> None:
         """Charge a budget, in place of the estimate that it was charged when the lease ended.
@@ -96,6 +95,19 @@ def may_charge(ctx: Context, tables: TaskTables, task: Task, name: str) -> bool:
         return True
     may_use = ctx.caller is None or ctx.caller.may(Verb.USE, Thing.LIMIT, at)
     return may_use and not _is_foreign(limit, task)
+
+
+def is_unaccounted(ctx: Context, tables: TaskTables, task: Task, name: str) -> bool:
+    """Return whether a name is neither a budget that the caller may use, nor what tenants are
+    charged by. The budget of another workflow exists, although it does not apply to this task."""
+    if may_charge(ctx, tables, task, name) or _is_tenants(tables, task, name):
+        return False
+    limit = tables.scheduling.limits.get((task.queue[0], name))
+    return limit is None or limit.budget is None or not _is_foreign(limit, task)
+
+
+def _is_tenants(tables: TaskTables, task: Task, name: str) -> bool:
+    return name == TOKENS and tables.queues[task.queue].fairness_charge == FairnessCharge.TOKENS
 
 
 def has_budget(tables: TaskTables, task: Task, name: str) -> bool:

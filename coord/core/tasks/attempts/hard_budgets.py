@@ -1,8 +1,9 @@
-"""Hard budgets, which admit each model request of a running task.
+"""Hard and checked budgets, which admit each model request of a running task.
 
-A request is admitted while some of the budget is neither spent nor reserved. It then reserves the
-most that it can cost, until its real cost has been charged. So when the last request is admitted,
-all earlier ones fit into the budget, and only that one can overspend it.
+A request is admitted while some of the budget is neither spent nor reserved. Of a hard budget it
+then reserves the most that it can cost, until its real cost has been charged. So when the last
+request is admitted, all earlier ones fit into the budget, and only that one can overspend it. Of a
+checked budget it reserves only its expected cost, so each request in flight can overspend it.
 
 A task that suspends after a refusal must not resume until the budget has room. If it does not name
 the budget among its limits, the budget is added to them for its next lease."""
@@ -32,7 +33,7 @@ def obstacle_to_request(
 ) -> Obstacle | None:
     """Return what keeps a running task from sending a request now, or None."""
     scheduling, limit_name = tables.scheduling, (task.queue[0], name)
-    if task.lease is None or not _is_hard(tables, task, name):
+    if task.lease is None or not _checks_requests(tables, task, name):
         return None
     limit, uses = scheduling.limits[limit_name], task.lease.uses or {}
     if len(uses) >= max_uses or keys.is_sorting(scheduling, limit):
@@ -50,26 +51,28 @@ def obstacle_to_request(
 
 
 def admit_request(
-    ctx: Context, tables: TaskTables, task: Task, lease: Lease, use: UseKey, cost: int
+    ctx: Context, tables: TaskTables, task: Task, lease: Lease, use: UseKey, costs: tuple[int, int]
 ) -> bool:
-    """Return whether a request may be sent, and reserve its cost if the budget is hard. `task`
-    comes from `edit`."""
+    """Return whether a request may be sent, and reserve its cost unless the budget is soft. `costs`
+    are the most that it can cost, and what it is expected to. `task` comes from `edit`."""
     name, now = use[0], Moment(ctx.now_ms, ctx.wall_ms)
-    is_hard = _is_hard(tables, task, name) and may_charge(ctx, tables, task, name)
-    is_refused = is_hard and bool(
+    is_asked = _checks_requests(tables, task, name) and may_charge(ctx, tables, task, name)
+    is_refused = is_asked and bool(
         obstacle_to_request(tables, task, name, now, ctx.limits.max_limit_uses)
     )
     note_refusal(ctx, tables, task, name, is_refused=is_refused)
-    if is_hard and not is_refused:
+    if is_asked and not is_refused:
         at = (task.queue[0], name)
+        cost = costs[0] if name in tables.scheduling.hard_budgets.get(at[0], ()) else costs[1]
         task.mod_revision = since = ctx.next_revision()
         lease.uses = {**(lease.uses or {}), use: LimitUse(cost, since, is_request=True)}
         admission.reserve(ctx, tables.scheduling, at, key_for(tables.scheduling, at, task), cost)
     return not is_refused
 
 
-def _is_hard(tables: TaskTables, task: Task, name: str) -> bool:
-    return name in tables.scheduling.hard_budgets.get(task.queue[0], ())
+def _checks_requests(tables: TaskTables, task: Task, name: str) -> bool:
+    limit = tables.scheduling.limits.get((task.queue[0], name))
+    return limit is not None and limit.budget is not None and not limit.budget.is_soft
 
 
 def note_refusal(
@@ -96,9 +99,9 @@ def stop_awaiting(tables: TaskTables, task: Task) -> None:
 
 
 def awaits_in_vain(tables: TaskTables, task: Task, name: str) -> bool:
-    """Return whether a task waits for a budget that has refused it, but is no longer hard."""
+    """Return whether a task waits for a budget that has refused it, but is now soft or gone."""
     is_awaited = task.spending is not None and name in task.spending.awaited
-    return is_awaited and not _is_hard(tables, task, name)
+    return is_awaited and not _checks_requests(tables, task, name)
 
 
 def await_refused(
@@ -109,7 +112,7 @@ def await_refused(
     spending = task.spending
     if spending is None or not spending.refused:
         return
-    refused = [name for name in spending.refused if _is_hard(tables, task, name)]
+    refused = [name for name in spending.refused if _checks_requests(tables, task, name)]
     spending.refused = ()
     demands = (task.needs and task.needs.demands) or Demands()
     added = tuple([name for name in refused if name not in dict(demands.limits)])

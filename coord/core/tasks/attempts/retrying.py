@@ -12,6 +12,7 @@ from typing import Final
 from zlib import crc32
 
 from coord.core.base.context import Context
+from coord.core.base.levels import EXACT_RATES_LEVEL
 from coord.core.base.levels import LOST_LEASES_LEVEL, RETRY_RULES_LEVEL
 from coord.core.base.names import Name
 from coord.core.scheduling.limits import rates
@@ -160,7 +161,8 @@ def set_retries_per_minute(ctx: Context, tables: TaskTables, name: Name, count: 
     one = _retries_for_edit(tables, name)
     if count:
         burst = max(1, count // _BURST_PART)
-        one.rate = rates.changed(one.rate, ctx.now_ms, count, _MINUTE_MS, burst)
+        exact = ctx.level >= EXACT_RATES_LEVEL
+        one.rate = rates.changed(one.rate, ctx.now_ms, count, _MINUTE_MS, burst, exact=exact)
     else:
         one.rate = None
     _drop_if_idle(tables, one)

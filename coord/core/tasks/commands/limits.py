@@ -21,6 +21,7 @@ from coord.core.base.bounds import check_range, validate_name
 from coord.core.base.context import Context
 from coord.core.base.levels import (
     BREAKER_REPORTS_LEVEL,
+    CHECKED_BUDGETS_LEVEL,
     ITEMIZED_USES_LEVEL,
     MODEL_CALLS_LEVEL,
     MODEL_REQUESTS_LEVEL,
@@ -43,7 +44,7 @@ from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
 from coord.core.tasks import legacy
 from coord.core.tasks.accounting import grow_task
-from coord.core.tasks.attempts.accounts import Accounts, has_budget
+from coord.core.tasks.attempts.accounts import Accounts, has_budget, is_unaccounted
 from coord.core.tasks.attempts.booking import Booking, book, other_charges
 from coord.core.tasks.attempts.exhaustion import is_newly_exhausted
 from coord.core.tasks.attempts.hard_budgets import admit_request, note_refusal, obstacle_to_request
@@ -86,6 +87,7 @@ class TakeLimit:
     cost: int
     for_request: bool = False
     itemized: bool = False
+    expected_cost: int = 0
 
 
 class LimitTaken(NamedTuple):
@@ -96,7 +98,7 @@ class LimitTaken(NamedTuple):
 
 
 def _taken_limit(state: State, namespace: str, command: TakeLimit) -> Iterable[Span]:
-    if command.for_request:  # a budget that the caller may not use is neither charged nor asked
+    if command.for_request:  # `_take` treats a budget that the caller may not use as missing
         return ()
     is_own = command.name in limits_of_task(state, namespace, command.task_id)
     return () if is_own else (only(command.name),)
@@ -107,6 +109,7 @@ def _validate_take(command: TakeLimit, level: int) -> Rejected | None:
         validate_lease(command.task_id, command.fencing_token)
         or validate_name("name", command.name)
         or check_range("cost", command.cost, 1, MAX_AMOUNT)
+        or check_range("expected_cost", command.expected_cost, 0, MAX_AMOUNT)
     )
 
 
@@ -120,7 +123,10 @@ def _take(ctx: Context, tables: TaskTables, command: TakeLimit) -> Rejected | Li
     if _has_it(task, command):
         return LimitTaken(True, ctx.revision)
     if command.for_request:
-        is_admitted = admit_request(ctx, tables, task, lease, (command.name, command.use), cost)
+        if command.expected_cost and is_unaccounted(ctx, tables, task, command.name):
+            return limit_not_found(command.name)
+        costs = (cost, command.expected_cost or cost)
+        is_admitted = admit_request(ctx, tables, task, lease, (command.name, command.use), costs)
         return LimitTaken(is_admitted, ctx.revision)
     limit = tables.scheduling.limits.get(name)
     if limit is None:
@@ -158,6 +164,10 @@ def _without_itemized(command: TakeLimit) -> None:
     command.itemized = False
 
 
+def _without_expected_cost(command: TakeLimit) -> None:
+    command.expected_cost = 0
+
+
 TAKE_LIMIT: Final = CommandSpec(
     TakeLimit,
     _take,
@@ -172,6 +182,7 @@ TAKE_LIMIT: Final = CommandSpec(
     trims=(
         Trim(PLANS_LEVEL, _without_request),
         Trim(ITEMIZED_USES_LEVEL, _without_itemized, optional=True),
+        Trim(CHECKED_BUDGETS_LEVEL, _without_expected_cost, optional=True),
     ),
 )
 
@@ -220,7 +231,7 @@ class ReturnLimit:
 
     Without a `name`, this releases nothing, and counts a failure that the task is going to retry:
     for the uses with this number or, with 0, for the limits that the task was submitted with. With
-    a `name` and the number 0, it withdraws a request that this hard budget has refused."""
+    a `name` and the number 0, it withdraws a request that this budget has refused."""
 
     task_id: str
     fencing_token: int

@@ -173,7 +173,7 @@ def _end_reorder(ctx: Context, tables: TaskTables, queue: Queue, rest: Reorder) 
 # changes, all ready and running tasks get new keys, oldest first, and the limit admits nothing
 # until they have. Then the keys of the old label are removed. Any other change, such as a new rate,
 # reaches the keys in the same way while the limit stays open. Using a key also updates it.
-# The same pass releases the tasks that wait for a budget that is no longer hard.
+# The same pass releases the tasks that wait for a budget that has become soft.
 
 
 def _go_on_with_rekeyings(ctx: Context, tables: TaskTables, max_steps: int) -> int:

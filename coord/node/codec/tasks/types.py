@@ -37,7 +37,8 @@ def _declare(m: pb.DeclareTaskTypesRequest) -> DeclareTaskTypes:
     types = tuple(map(_type_in, m.types))
     limits = [(name, rate_numbers(r.count, r.period_ms, r.burst)) for name, r in m.rates.items()]
     for name, b in m.budgets.items():
-        limits.append((name, budget_numbers(b.amount, b.period_ms, b.monthly, b.time_zone, b.hard)))
+        numbers = budget_numbers(b.amount, b.period_ms, b.monthly, b.time_zone, b.hard, b.checked)
+        limits.append((name, numbers))
     listed = m.application, tuple(m.schedules), tuple(sorted(limits))
     return DeclareTaskTypes(m.queue, m.version, m.fingerprint, types, m.code, m.exclusive, *listed)
 

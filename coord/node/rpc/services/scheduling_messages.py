@@ -50,6 +50,7 @@ def _budget(budget: LimitBudget) -> pb.Budget:
         monthly=budget.months is not None,
         time_zone="" if budget.months is None else budget.months.time_zone,
         hard=budget.is_hard,
+        checked=budget.is_checked,
     )
 
 

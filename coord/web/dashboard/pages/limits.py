@@ -111,7 +111,10 @@ async def _set(visit: Visit, name: str) -> None:
 
 def _budget(visit: Visit, amount: int) -> LimitBudget:
     period, timezone = visit.text("budget_period").strip(), visit.text("timezone").strip()
-    hard = visit.text("hard") == "true"
+    is_hard, is_soft = visit.text("hard") == "true", visit.text("soft") == "true"
+    if is_hard and is_soft:
+        raise BadInput("A budget cannot be both hard and soft.")
+    hard = is_hard if is_hard or is_soft else None
     if period.lower() == "month":
         return LimitBudget(amount, per="month", timezone=timezone, hard=hard)
     if period.endswith("M"):
@@ -148,7 +151,7 @@ def _form(info: LimitInfo) -> dict[str, object]:
             "budget": budget.amount,
             "budget_period": budget.per or duration_text(budget.period_ms),
         }
-        values |= {"timezone": budget.timezone, "hard": budget.hard}
+        values |= {"timezone": budget.timezone, "hard": budget.hard, "soft": budget.hard is False}
     if breaker := info.breaker:
         values |= {
             "failures": f"{breaker.failures_permille / 10:g}",
