@@ -14,8 +14,9 @@ from agentnode import Context
 from coord.integrations.usage import metered, set_price
 
 BUDGET = "support/budget"  # the budget of the running `support` workflow
-PLAN = "support/plan"  # a budget for each tenant, which applies if an operator creates it
-BUDGETS = dict.fromkeys((BUDGET, PLAN), lambda tokens: tokens.total)
+PLAN = "support/plan"  # a budget for each tenant, which an operator must create for SUPPORT_PLANS
+NAMES = (BUDGET, PLAN) if os.environ.get("SUPPORT_PLANS") else (BUDGET,)
+BUDGETS = dict.fromkeys(NAMES, lambda tokens: tokens.total)
 set_price("scripted", input=3, output=15)  # $ per million tokens; real models have list prices
 
 Message = dict[str, Any]

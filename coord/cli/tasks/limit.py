@@ -412,7 +412,9 @@ async def keys(
 
 @remote(app, "delete")
 async def delete(cli: Remote, name: Name) -> None:
-    """Delete a limit. It no longer restricts the tasks that name it."""
+    """Delete a limit. It no longer restricts the tasks that name it.
+
+    Metered model requests that name a deleted budget are refused."""
     async with cli.client() as client:
         await client.limits.delete(name)
     if cli.out.is_json:

@@ -179,7 +179,7 @@ async def test_a_request_that_cannot_start_over_waits_in_place_and_lends_its_slo
         assert await states(cluster, runs) == {TaskState.CLAIMED: 1, TaskState.COMPLETED: 1}
         assert provider.bills.total() == PRICE
         why = await cluster.client.tasks.explain(runs[0].task_id)
-        assert "a model request is waiting for hard budget 'tokens': limit" in why.summary
+        assert "a model request is waiting for budget 'tokens': limit" in why.summary
         assert [(one.kind, one.name) for one in why.blocked_by] == [("budget", "tokens")]
         await limits.set("tokens", budget=LimitBudget(10 * PRICE, hard=True))
         await runs[0].result()
@@ -243,7 +243,7 @@ async def test_parallel_steps_suspend_once_the_last_has_to_wait():
         run = await work.submit()
         assert await states(cluster, [run]) == {TaskState.READY: 1}
         assert provider.bills.total() == PRICE
-        await cluster.client.limits.delete("tokens")
+        await cluster.client.limits.set("tokens", budget=LimitBudget(3 * PRICE, hard=True))
         await run.result()
         assert provider.bills == dict.fromkeys("abc", PRICE)
 
@@ -384,7 +384,7 @@ async def test_an_unlisted_endpoint_waits_once_it_has_reported_usage():
 
 
 @pytest.mark.parametrize(("by", "seconds"), [("", 1), ("", 2.8), ("", 60), ("tenant", 60)])
-async def test_removing_hard_releases_a_waiting_run(by, seconds):
+async def test_making_a_budget_soft_releases_a_waiting_run(by, seconds):
     agent = Agent()
 
     @agent.task()
@@ -403,7 +403,7 @@ async def test_removing_hard_releases_a_waiting_run(by, seconds):
         run = await work.submit()
         await cluster.advance(seconds=seconds)
         other = await limited.submit()
-        await limits.set("tokens", budget=LimitBudget(10), by=by)
+        await limits.set("tokens", budget=LimitBudget(10, hard=False), by=by)
         assert await states(cluster, [run]) == {TaskState.COMPLETED: 1}
         assert await states(cluster, [other]) == {TaskState.READY: 1}
 
@@ -465,7 +465,7 @@ async def test_a_timer_fires_while_a_request_waits(cluster, delay_s):
     cluster.work(agent)
     run = await work.submit()
     await cluster.advance(100)
-    assert "hard budget 'tokens'" in (await cluster.client.tasks.explain(run.task_id)).summary
+    assert "for budget 'tokens'" in (await cluster.client.tasks.explain(run.task_id)).summary
     assert (await states(cluster, [run]), fired) == ({TaskState.READY: 1}, [True])
     assert provider.bills["ann"] == PRICE
     await cluster.client.limits.set("tokens", budget=LimitBudget(3 * PRICE, hard=True))

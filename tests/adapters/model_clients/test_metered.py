@@ -477,7 +477,7 @@ async def test_a_google_client_and_its_copy_do_not_close_each_other() -> None:
 
     async def body(_: Context) -> None:
         for one in original, copy:
-            one.chats.create(model="gemini-2.5-flash").send_message("Hi")
+            await asyncio.to_thread(one.chats.create(model="gemini-2.5-flash").send_message, "Hi")
             await one.aio.chats.create(model="gemini-2.5-flash").send_message("Hi")
 
     seen = await in_step(body)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
@@ -21,7 +22,7 @@ from structlog.testing import capture_logs
 
 from agentnode import Agent, Context, Retry, TaskFailedError
 from coord.client import Budget
-from coord.integrations.model_calls import clients
+from coord.integrations.model_calls import threads
 from coord.integrations.openai_agents import run_agent
 from coord.integrations.usage import charge_usage, metered, rate_limits
 from coord.testing import LocalCluster
@@ -149,21 +150,23 @@ async def test_the_model_attribute_of_a_wrapper_need_not_be_a_name() -> None:
     assert (seen.result, seen.calls) == (TEXT, [CALL])
 
 
-async def test_calls_that_cannot_be_counted_correctly_get_a_warning() -> None:
+async def test_a_call_in_a_pool_that_no_handler_has_started_gets_a_warning() -> None:
     ways = Provider().ways()
-    clients._warn_of_thread_pool.cache_clear()
+    threads._warn_of_thread_pool.cache_clear()
 
     async def in_pool() -> None:
         for _ in range(2):
-            await asyncio.get_running_loop().run_in_executor(None, ways.openai_blocking, "Hi")
+            await asyncio.get_running_loop().run_in_executor(pool, ways.openai_blocking, "Hi")
 
     async def body(ctx: Context) -> list[str]:
         with capture_logs() as logs:
             await ctx.step(in_pool)
         return [one["event"] for one in logs if one["log_level"] == "warning"]
 
-    (pool,) = (await run(body)).result
-    assert "thread pool" in pool
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(int).result()
+        (warning,) = (await run(body)).result
+    assert "thread pool" in warning
 
 
 @pytest.mark.parametrize(("recovers", "spent"), [(True, [0, 1, 3]), (False, [0, 0, 0])])

@@ -72,7 +72,7 @@ async def test_the_check_catches_a_planted_fault(
     provider, client = Provider(), cluster.client
     llm = openai_client(httpx2.ASGITransport(provider), "http://127.0.0.1:9")
     if fault != "no meter":
-        llm = metered(llm, model.BUDGETS)
+        llm = metered(llm, model.BUDGETS | {model.PLAN: model.BUDGETS[model.BUDGET]})
     monkeypatch.setattr(model, "client", lambda: llm)
     monkeypatch.setenv("SUPPORT_MODEL", "scripted")
     plan = LimitBudget(1, per="month", hard=fault != "soft budget")
@@ -116,6 +116,7 @@ def test_two_outages_of_two_minutes(tmp_path: Path) -> None:
             "OPENAI_API_KEY": "unused",
             "OPENAI_BASE_URL": f"http://127.0.0.1:{provider}",
             "SUPPORT_BANK_SECRET": "whsec_only_for_tests",
+            "SUPPORT_PLANS": "1",
             "SUPPORT_DATABASE_URL": database.url,
             "SUPPORT_MODEL": "scripted",
             "SUPPORT_SMTP_PORT": str(smtp),

@@ -170,8 +170,9 @@ async def test_a_lookup_waits_for_the_database(
 
 
 async def test_a_tenant_waits_at_its_hard_budget(
-    cluster: LocalCluster, desk_app: Any, provider: Provider
+    cluster: LocalCluster, desk_app: Any, provider: Provider, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setitem(model.BUDGETS, model.PLAN, model.BUDGETS[model.BUDGET])
     limits, tenant = cluster.client.limits, shop.tenant_of("ada")
     await limits.set(model.PLAN, budget=LimitBudget(1, per="month", hard=True), by="tenant")
     cluster.work(desk.agent)

@@ -25,6 +25,7 @@ from coord.client.cluster_types import (
 )
 from coord.client.diagnosis.split_brain import Comparison, History
 from coord.client.diagnosis.unserved import Unserved
+from coord.client.scheduling_types import LimitBudget, LimitInfo
 from coord.client.tasks.parked import ParkedCounts
 from coord.client.transport.errors import (
     FailedPreconditionError,
@@ -40,6 +41,8 @@ NOW = 1_800_000_000_000
 GIB = 1024 * MIB
 WARNING, PROBLEM = Status.WARNING, Status.PROBLEM
 Changes = dict[str, Any]
+
+SOFT_BUDGET = LimitInfo("usd", None, 0, None, LimitBudget(5, hard=False), 0, None, "", 0, 0)
 
 
 def in_days(days: float) -> int:
@@ -168,6 +171,7 @@ FAULTS = [
     ("cleanups", WARNING, "dead task t7", evidence(stalled=["t7"])),
     ("releases", WARNING, "such as t7", evidence(unserved=[Unserved("ab", "q", "t7")])),
     ("schedules", WARNING, "its next run is in 40 d", evidence(schedules=[schedule(40)])),
+    ("budgets", WARNING, "'usd' is soft", evidence(limits=[SOFT_BUDGET])),
     ("undeclared", WARNING, "'s' is paused", evidence(schedules=[schedule(0, retired_by="2")])),
     (
         "ownership",
@@ -369,6 +373,7 @@ def answering(cli: Cli, given: Evidence) -> None:
         "topics.list": [],
         "queues.task_types": [],
         "schedules.list": [],
+        "limits.list": [],
         "tasks.search": SimpleNamespace(tasks=[], next_before=""),
         "core.read": task_pb2.ListTasksResponse(),
         "auth.list_users": [],

@@ -83,18 +83,34 @@ def test_setting_a_limit_again_reports_what_is_lost(cli):
         [LimitInfo("usd", None, 0, None, Budget(5), 0, None, "", 0, 0, by) for by in ("user", "")]
     )
     cli.client.replies |= {"limits.set": None, "limits.get": lambda name: next(limits)}
-    warnings = cli("limit", "set", "usd", "--budget", "5").err
-    assert "--by was not repeated" in warnings
-    assert "spending starts again" in warnings
+    warnings = cli("limit", "set", "usd", "--budget", "5", "--yes").err
+    assert "removes --by and discards what was spent" in warnings
+
+
+@pytest.mark.parametrize(
+    ("options", "loss"),
+    [
+        ("--budget 9", "removes --by, --per, --hard and discards"),
+        ("--budget 9 --per 1d --by tenant", "removes --hard, so"),
+        ("--budget 9 --per 1h --by tenant --hard", "'usd' discards what was spent"),
+        ("--slots 2 --by tenant", "removes --budget and discards"),
+        ("--budget 9 --per 1d --by tenant --hard", ""),
+        ("--budget 9 --per 1d --by tenant --soft", ""),
+    ],
+)
+def test_a_script_cannot_drop_a_setting_or_the_spending(cli, options, loss):
+    limit = replace(DAILY, budget=Budget(5, 86_400_000, hard=True), breaker=None)
+    cli.client.replies |= {"limits.set": None, "limits.get": limit}
+    result = cli("limit", "set", "usd", *options.split())
+    assert (result.code, len(settings_sent(cli))) == ((2, 0) if loss else (0, 1))
+    assert loss in result.err
 
 
 def test_a_small_m_is_still_a_minute_and_a_forgotten_hard_is_reported(cli):
     budgets = Budget(5, 60_000, hard=True), Budget(5, 60_000)
     limits = iter([LimitInfo("usd", None, 0, None, one, 0, None, "", 0, 0) for one in budgets])
     cli.client.replies |= {"limits.set": None, "limits.get": lambda name: next(limits)}
-    assert (
-        "--hard was not repeated" in cli("limit", "set", "usd", "--budget", "5", "--per", "1m").err
-    )
+    assert "removes --hard" in cli("limit", "set", "usd", "--budget", "5", "--per", "1m", "-y").err
     assert settings_sent(cli)[0]["budget"] == budgets[1]
 
 
@@ -126,7 +142,8 @@ def test_only_a_budget_has_an_amount(cli):
         ("--slots 1", "n", True, False),
         ("--budget 9", "y", True, True),
         ("--budget 9 --yes", "n", False, True),
-        ("--budget 9 --per 1d --by tenant", "n", False, True),
+        ("--budget 9 --per 1d --by tenant", "n", True, False),
+        ("--budget 9 --per 1d --by tenant --breaker 500", "n", False, True),
     ],
 )
 def test_a_terminal_is_asked_before_spending_is_discarded(

@@ -56,6 +56,7 @@ def cli(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
         (["--rate", "5000/1m"], "rate", Rate(5_000, 60_000)),
         (["--rate", "3 / 250 ms"], "rate", Rate(3, 250)),
         (["--budget", "500"], "budget", Budget(500)),
+        (["--budget", "500", "--soft"], "budget", Budget(500, hard=False)),
         (["--budget", "500", "--per", "1d"], "budget", Budget(500, 86_400_000)),
         (["--breaker", "500"], "breaker", Breaker(500, 10, 30_000, 60_000)),
         (
@@ -66,7 +67,7 @@ def cli(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
     ],
 )
 def test_a_limit_is_set(cli: Cli, options: list[str], part: str, value: object) -> None:
-    assert cli("limit", "set", "openai", *options, "-o", "json").json["name"] == "openai"
+    assert cli("limit", "set", "openai", *options, "--yes", "-o", "json").json["name"] == "openai"
     nothing = {**dict.fromkeys(("slots", "rate", "budget", "breaker")), "by": ""}
     assert cli.client.calls[1] == ("limits.set", ("openai",), {**nothing, part: value})
 
@@ -82,6 +83,8 @@ def test_a_limit_is_set(cli: Cli, options: list[str], part: str, value: object) 
         (["--slots", "1", "--burst", "2"], "--burst requires --rate"),
         (["--slots", "1", "--per", "1d"], "--per requires --budget"),
         (["--budget", "5", "--per", "soon"], "--per must be a duration"),
+        (["--budget", "5", "--soft", "--hard"], "cannot be combined"),
+        (["--slots", "1", "--soft"], "require --budget"),
         (["--breaker", "1001"], "--breaker"),
     ],
 )
@@ -122,6 +125,7 @@ def test_limits_are_shown(cli: Cli) -> None:
             "per": None,
             "timezone": None,
             "hard": False,
+            "soft": False,
             "spent": 4,
             "resets_at_unix_ms": 0,
         },
@@ -160,7 +164,7 @@ def test_limits_by_key_are_set_and_shown(cli: Cli) -> None:
     by_user = replace(LIMIT, rate=None, in_use=5, by="user", keys_in_use=3)
     by_user = replace(by_user, budget=Budget(9), breaker=Breaker(500, 10, 30, 100))
     cli.client.replies["limits.get"] = by_user
-    shown = cli("limit", "set", "openai", "--slots", "1", "--by", "user").out
+    shown = cli("limit", "set", "openai", "--slots", "1", "--by", "user", "--yes").out
     assert cli.client.calls[1][2]["by"] == "user"
     for text in ("user, 3 in use", "by key", "state    ok"):  # though more than its slots run
         assert text in shown

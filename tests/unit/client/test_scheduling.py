@@ -52,7 +52,7 @@ async def test_limits_are_changed() -> None:
         assert (first.name, first.slots, first.HasField("budget")) == ("a", 4, False)
         assert first.rate == pb.Rate(count=10, period_ms=1_000)
         assert first.breaker.window_ms == 60_000
-        assert second.budget == pb.Budget(amount=100, period_ms=86_400_000)
+        assert second.budget == pb.Budget(amount=100, period_ms=86_400_000, checked=True)
         assert not second.HasField("slots")
 
         node.next_calls(PAUSE_LIMIT, *[answer(pb.PauseLimitResponse())] * 3)
@@ -78,7 +78,7 @@ async def test_limits_are_read_in_pages() -> None:
         node.next_calls(LIST_LIMITS, *map(answer, pages))
         assert await client.limits.list() == [
             LimitInfo("a", 4, 1, Rate(9, 7, 1), None, 0, None, "", 0, 0),
-            LimitInfo("b", None, 0, None, Budget(5), 3, None, "", 1, 2),
+            LimitInfo("b", None, 0, None, Budget(5, hard=False), 3, None, "", 1, 2),
         ]
         assert [request.after_name for request in node.calls[LIST_LIMITS.path]] == ["", "a"]
         node.next_calls(LIST_LIMITS, answer(pages[1]), answer(pb.ListLimitsResponse()))

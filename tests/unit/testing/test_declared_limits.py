@@ -176,6 +176,17 @@ async def test_limits_from_level_14_follow_the_code_if_they_equal_it(
         assert await amounts(cluster) == (expected, expected)
 
 
+async def test_a_budget_from_level_14_stays_soft_until_it_is_edited(monkeypatch):
+    found_at(monkeypatch, 14)
+    async with checked_cluster() as cluster:
+        await stop(cluster, await start(cluster, 10))
+        await cluster.client.cluster.raise_level()
+        for amount, hard in (10, False), (10, False), (20, None):
+            await stop(cluster, await start(cluster, amount))
+            limit = await cluster.client.limits.get(BUDGET)
+            assert (limit.budget, limit.origin) == (LimitBudget(amount, hard=hard), "declaration")
+
+
 async def test_at_level_14_an_edit_changes_the_rate_but_not_the_budget(monkeypatch):
     found_at(monkeypatch, 14)
     async with checked_cluster() as cluster:

@@ -12,8 +12,7 @@ from typing import Final
 from zlib import crc32
 
 from coord.core.base.context import Context
-from coord.core.base.levels import EXACT_RATES_LEVEL
-from coord.core.base.levels import LOST_LEASES_LEVEL, RETRY_RULES_LEVEL
+from coord.core.base.levels import EXACT_RATES_LEVEL, LOST_LEASES_LEVEL, RETRY_RULES_LEVEL
 from coord.core.base.names import Name
 from coord.core.scheduling.limits import rates
 from coord.core.tasks.attempts.reservations import end_attempt
