@@ -247,13 +247,11 @@ async def set_limit(
     wanted_rate = rate(per_time, burst) if per_time else None
     async with cli.client() as client:
         before = await _existing(client, name)
-        losses = []
         if before is not None:
             given = {"slots": slots, "rate": per_time, "burst": burst, "budget": budget, "per": per}
             given |= {"timezone": timezone, "hard": hard or soft, "breaker": breaker, "by": by}
             losses = _losses(before, given, wanted_budget, by)
-            if losses and not yes:
-                _confirm_losses(cli, before, losses)
+            _confirm_losses(cli, before, losses, yes=yes)
         await client.limits.set(
             name,
             slots=slots,
@@ -263,8 +261,6 @@ async def set_limit(
             by=by,
         )
         after = await client.limits.get(name)
-    if yes and losses:
-        note(f"warning: this {' and '.join(losses)}")
     show(cli, after)
 
 
@@ -316,8 +312,13 @@ def _losses(
     return losses
 
 
-def _confirm_losses(cli: Remote, before: LimitInfo, losses: list[str]) -> None:
+def _confirm_losses(cli: Remote, before: LimitInfo, losses: list[str], *, yes: bool) -> None:
+    if not losses:
+        return
     text = f"replacing limit {before.name!r} {' and '.join(losses)}"
+    if yes:
+        note(f"warning: {text}")
+        return
     keep = "repeat the settings that you want to keep"
     if before.budget is not None:
         keep += ", or change only the amount with --amount"

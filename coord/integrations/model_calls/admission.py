@@ -128,7 +128,7 @@ def _costs(prices: Prices, tokens: Tokens) -> dict[str, int]:
 
 
 def _output(prompt: Prompt, body: dict[str, Any], default: int) -> int:
-    """Return the output tokens that a request allows, with `default` for an answer without limit."""
+    """Return the output tokens that a request allows. `default` replaces a missing limit."""
     config = body.get("generationConfig")
     counts = body.get("n"), config.get("candidateCount") if isinstance(config, dict) else None
     answers = max([1, *(one for one in counts if type(one) is int)])
