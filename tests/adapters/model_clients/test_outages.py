@@ -18,7 +18,7 @@ from pydantic_ai.models.openai import OpenAIChatModel
 from pydantic_ai.providers.openai import OpenAIProvider
 
 from agentnode import Agent, Context, Retry, TaskContext, TaskFailedError
-from coord.client import Breaker
+from coord.client import Breaker, LimitBudget
 from coord.integrations.pydantic_ai import CoordDurability
 from coord.testing import LocalCluster
 from tests.support.model_ways import GPT, WAYS
@@ -35,6 +35,7 @@ RUNS: list[None] = []
 @pytest.fixture
 async def cluster():
     async with LocalCluster() as cluster:
+        await cluster.client.limits.set("tokens", budget=LimitBudget(10**12))
         yield cluster
 
 
