@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final, Protocol
+from typing import Protocol
 
 from agentnode.base.ports import NamedLimitsApi
 from agentnode.base.spending import BUDGET
@@ -12,10 +12,8 @@ from agentnode.base.task_warnings import warn_once_per_process
 from agentnode.base.version import running_version
 from coord.client import LimitBudget, LimitInfo, NotFoundError, PermissionDeniedError, Rate
 from coord.client.deployments import declaring
-from coord.client.limits import from_code
+from coord.client.limits import default_burst, from_code
 from coord.common.advice import Option, cited, command_line
-
-_BURST_MS: Final = 100  # see `Rate`
 
 
 class Client(Protocol):
@@ -86,8 +84,7 @@ def _has(found: LimitInfo, value: Rate | LimitBudget) -> bool:
     if isinstance(value, LimitBudget):
         # A budget that an earlier release has stored is soft, and stays so.
         return found.budget in (value, replace(value, hard=bool(value.hard)))
-    usual = max(1, value.count * _BURST_MS // max(1, value.period_ms))  # the cluster fills it in
-    return found.rate == replace(value, burst=value.burst or usual)
+    return found.rate == replace(value, burst=value.burst or default_burst(value))
 
 
 def _label_of(budget: str) -> str:

@@ -54,8 +54,9 @@ class Admission:
     the run waits in place."""
 
     def __init__(
-        self, ctx: BaseContext, most: Mapping[str, int], expected: Mapping[str, int]
+        self, ctx: BaseContext, most: Mapping[str, int], expected: Mapping[str, int] | None = None
     ) -> None:
+        expected = most if expected is None else expected
         self._ctx, self._loop, self._given = ctx, ctx._services.loop, (most, expected)
         self._costs, self._expected = _with_outer(ctx, most), _with_outer(ctx, expected)
         self._uses: list[Use] = []

@@ -43,6 +43,7 @@ _OUTCOMES: Final = {
     True: pb.USE_OUTCOME_SUCCESS,
     False: pb.USE_OUTCOME_FAULT,
 }
+_BURST_MS: Final = 100
 LONGEST_PAUSE_MS: Final = 366 * 86_400_000
 
 _from_code: ContextVar[pb.LimitDeclarer | None] = ContextVar("from_code", default=None)
@@ -56,6 +57,11 @@ def from_code(queue: str, *, is_restart: bool) -> Iterator[None]:
         yield
     finally:
         _from_code.reset(token)
+
+
+def default_burst(rate: Rate) -> int:
+    """Return the burst that the cluster gives a rate that names none: see `Rate`."""
+    return max(1, rate.count * _BURST_MS // max(1, rate.period_ms))
 
 
 class Limits:

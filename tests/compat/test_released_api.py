@@ -21,12 +21,14 @@ from tests.compat import api_tool
 from tests.compat.api_tool import Record
 from tests.support.old_build import LAST_RELEASE
 
-# Every run is strict, and `serve` parks edited runs.
+# Every run is strict, and `serve` parks edited runs. A budget is checked unless it is made soft.
 # The manual has never shown a `Handler`'s attributes.
 INTENDED = [
     "agentnode.handler.registry:Handler: attributes lack strict",
     "agentnode.hosting.agent:Agent: the default of strict was False, is True",
     "agentnode.hosting.agent:Agent.serve: the default of pin_releases was False, is None",
+    "agentnode.sdk.budgets:WorkflowBudget: the default of hard was False, is None",
+    "coord.client.scheduling_types:LimitBudget: the default of hard was False, is None",
 ]
 
 

@@ -1590,6 +1590,14 @@ def all_samples() -> list[tuple[K, Message, Command]]:
         header=HEADER, task_id="t1", fencing_token=2, use=3, name="l", cost=4, for_request=True
     )
     first += [(K.TAKE_LIMIT, admit, TakeLimit("t1", 2, "l", 3, 4, for_request=True))]
+    checked = scheduling_pb2.SetLimitRequest(
+        header=HEADER, name="l", budget={"amount": 6, "checked": True}
+    )
+    first += [(K.SET_LIMIT, checked, SetLimit("l", budget=6, checked=True))]
+    expected = scheduling_pb2.TakeLimitRequest(
+        header=HEADER, task_id="t1", fencing_token=2, use=3, name="l", cost=4, expected_cost=2
+    )
+    first += [(K.TAKE_LIMIT, expected, TakeLimit("t1", 2, "l", 3, 4, expected_cost=2))]
     block = scheduling_pb2.TakeLimitRequest(
         header=HEADER, task_id="t1", fencing_token=2, use=3, name="l", cost=4, itemized=True
     )

@@ -145,7 +145,7 @@ DECLARER_FIELDS: list[tuple[K, Message, Command]] = [
             "",
             "",
             "",
-            limits=(("b", ("budget", 5, 0, False, "", True)), ("r", ("rate", 20, 1_000, 2))),
+            limits=(("b", ("budget", 5, 0, False, "", True, False)), ("r", ("rate", 20, 1_000, 2))),
         ),
     ),
     (

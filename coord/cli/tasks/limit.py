@@ -27,12 +27,11 @@ from coord.client import (
     PermissionDeniedError,
     Rate,
 )
-from coord.client.limits import LONGEST_PAUSE_MS
+from coord.client.limits import LONGEST_PAUSE_MS, default_burst
 from coord.common.advice import cited
 from coord.common.durations import period_text
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import duration
-from coord.core.scheduling.limits.rates import default_burst
 
 app = group("limit", "Named limits that tasks share: slots, rates, budgets, circuit breakers.")
 
@@ -301,7 +300,7 @@ def _losses(
         part: getattr(before, part) for part in ("slots", "rate", "budget", "breaker", "by")
     }
     if (pace := before.rate) and given["rate"]:
-        had["burst"] = pace.burst != default_burst(pace.count, pace.period_ms)
+        had["burst"] = pace.burst != default_burst(pace)
     if (old := before.budget) and budget:
         had |= {"per": _period(old), "timezone": old.timezone, "hard": old.hard}
     omitted = [f"--{part}" for part, value in had.items() if value and not given[part]]
