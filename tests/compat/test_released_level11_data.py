@@ -79,7 +79,8 @@ async def finish_budgets(client: Client, facts: Facts) -> None:
         ("hard", app.HARD, "research", USAGE["total_tokens"], ["ok", "ok"]),
     ):
         limit = await client.limits.get(name)
-        assert (limit.budget, limit.spent) == (budget, cost)
+        stored = replace(budget, hard=bool(budget.hard))  # soft, unless it is hard
+        assert (limit.budget, limit.spent) == (stored, cost)
         assert not (await client.tasks.get(facts[task])).finished
         await client.limits.set(name, budget=replace(budget, amount=2 * cost))
         assert await result_of(client, facts[task]) == result
