@@ -57,8 +57,9 @@ LEFT_OUT = (
     # This expects the history of a simulator's seed, which may change.
     "tests/e2e/test_chaos_guide.py::test_a_seed_is_replayed_and_shrunk",
 )
-# Parts of the errors for `strict=False`, `on_change="rerun"` and stored data without a name.
-UPGRADE_STEPS = ("Remove the argument, and", "must name its stored data")
+# Parts of the errors for `strict=False`, `on_change="rerun"`, stored data without a name, and a
+# model request without its budget.
+UPGRADE_STEPS = ("Remove the argument, and", "must name its stored data", "remove it from budget=")
 
 
 @pytest.fixture(scope="module")
