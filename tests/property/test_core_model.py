@@ -392,7 +392,9 @@ KEYED_SPECS = st.one_of(
     st.builds(lambda spec, ms: spec | {"retention": ms}, SPECS, st.sampled_from([0, 0, 200])),
 )
 # Around the ends of the default retentions.
-LONG_STEPS_MS = st.sampled_from([0, 0, 0, 1, 599_999, 600_000, 2_999_999, 3_000_000, 3_600_000])
+LONG_STEPS_MS = st.sampled_from(
+    [0, 0, 0, 1, 599_999, 600_000, 2_999_999, 3_000_000, 3_600_000, 82_800_000]
+)
 
 
 class TasksAtLevel0(TasksAgainstTheModel):

@@ -13,6 +13,7 @@ from tests.support.core_model import UNFINISHED, Model, Record
 
 RESULT_MS = 600_000
 KEY_MS = 3_600_000
+LASTING_KEY_MS = 86_400_000
 DEAD_MS = 14 * 86_400_000
 DROPPED_AT_ONCE = 4
 MAX_LOST_LEASES = 10
@@ -34,7 +35,9 @@ class CurrentModel(Model):
         for serial, task in self.tasks.items():
             if task["state"] == "COMPLETED":
                 found.append((self.task_ends(task)[0], 5, serial))
-        return found + [(stone["until"], 6, serial) for serial, stone in self.stones.items()]
+        for serial, stone in self.stones.items():
+            found.append((stone["sure"] if stone["sure"] > self.now else stone["until"], 6, serial))
+        return found
 
     def is_completed(self, deadline: tuple[int, int, Any]) -> bool:
         _, kind, ident = deadline
@@ -73,7 +76,9 @@ class CurrentModel(Model):
 
     def task_due(self, task: Record) -> None:
         if task["state"] == "DEAD" and not task["retention"] and not task.get("spare"):
-            task["spare"], task["key"] = True, ""
+            task["spare"] = True
+        elif task["state"] in ("DEAD", "CANCELLED"):
+            self.forget(task, leave_stone=not task["retention"])
         else:
             super().task_due(task)
 
@@ -82,13 +87,15 @@ class CurrentModel(Model):
         own = [task for task in self.tasks.values() if task["queue"] == queue]
         excess = max(0, len(own) - (self.quotas.get(queue) or len(own)))
         for serial in sorted(task["serial"] for task in own if task.get("spare"))[:excess]:
-            del self.tasks[serial]
+            self.forget(self.tasks[serial], leave_stone=True)
 
     def forget(self, task: Record, *, leave_stone: bool) -> None:
         del self.tasks[task["serial"]]
         if task["key"] and leave_stone:
-            until = task["since"] + (task["retention"] or KEY_MS)
-            self.stones[task["serial"]] = task | {"until": until}
+            until = task["since"] + (task["retention"] or LASTING_KEY_MS)
+            sure = task["since"] + (task["retention"] or KEY_MS)
+            if until > self.now:
+                self.stones[task["serial"]] = task | {"sure": sure, "until": until}
 
     # ---- tasks
 
@@ -204,8 +211,11 @@ class CurrentModel(Model):
         stones = [stone for stone in self.stones.values() if stone["queue"] == queue]
         going = sorted(own, key=self.place_in_deletion)
         ended = [task for task in going if task["state"] != "COMPLETED"]
-        kept = sorted([*(t for t in going if t["state"] == "COMPLETED"), *stones], key=_line)
-        for task in (ended + kept)[:limit]:
+        spare = [one for one in stones if one["sure"] <= self.now]
+        spare.sort(key=lambda stone: (stone["until"], stone["serial"]))
+        completed = [task for task in going if task["state"] == "COMPLETED"]
+        kept = sorted([*completed, *(one for one in stones if one not in spare)], key=_line)
+        for task in (ended + kept + spare)[:limit]:
             if task["state"] in UNFINISHED:
                 self.finish(task, "CANCELLED")
             self.tasks.pop(task["serial"], None)

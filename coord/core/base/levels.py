@@ -346,6 +346,8 @@ DRAWN_ID_LEVEL: Final = 15
 """A cluster whose nodes have no record of its founders draws a history ID."""
 CACHE_SCOPES_LEVEL: Final = 15
 """A cached result belongs to its function's source, and to the baggage if that was read."""
+LASTING_KEYS_LEVEL: Final = 15
+"""Users' idempotency keys hold for a day while there is room, or while their failed run is kept."""
 EXCLUSIVE_TYPES_LEVEL: Final = 15
 """A worker that starts is refused if another application's workers have one of its task types."""
 SPARING_LEVEL: Final = 15

@@ -34,7 +34,7 @@ from coord.core.tasks.cache.state import EntryKey
 from coord.core.tasks.commands.queues import DELETE_QUEUE, DeleteQueue
 from coord.core.tasks.declared.records import CatalogKey
 from coord.core.tasks.labels import MAILBOX_LABEL
-from coord.core.tasks.retention import arm_line, drop_first_stone
+from coord.core.tasks.retention import arm_line, drop_extended_stone, drop_first_stone
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.lifecycle import delete_topic
 from coord.core.topics.records import TOPIC_PREFIX
@@ -233,6 +233,9 @@ def _tombstone(tables: ErasureTables, wanted: Wanted, serial: int) -> Found | No
 
 def _remove_tombstone(ctx: Context, tables: ErasureTables, serial: int) -> None:
     stones = tables.tasks.tombstones
+    if stones[serial].extended:
+        drop_extended_stone(tables.tasks, serial)
+        return
 
     def ended(one: int) -> int:
         return stones[one].ended_revision

@@ -1,1 +1,1 @@
-"""Extended retention: failed runs stay retryable for as long as there is room for them."""
+"""Extended retention: failed runs and idempotency keys stay for as long as there is room."""

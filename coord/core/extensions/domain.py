@@ -18,10 +18,11 @@ from coord.core.base.table import Table
 from coord.core.base.timers import Timers
 from coord.core.children.state import ChildTables
 from coord.core.domain import Chore, CommandSpec, Domain, Follow, Retention
-from coord.core.extensions.eviction import has_work, used_bytes, work
-from coord.core.extensions.members import scan_due
+from coord.core.extensions.eviction import expire_keys, has_work, used_bytes, work
+from coord.core.extensions.members import scan
 from coord.core.state import State
-from coord.core.tasks.extensions import DISK, MEMORY, Extensions
+from coord.core.tasks.extensions import DISK, KEYS_TIMER, MEMORY, Extensions
+from coord.core.tasks.retention import extension_of
 from coord.core.tasks.transitions import arm
 from coord.core.workflows.lifecycle import transitions as workflows
 from coord.core.workflows.state.records import TERMINAL
@@ -42,8 +43,8 @@ class ExtensionTables(ChildTables):
 
 @dataclass(slots=True)
 class EvictRuns:
-    """Evict extended runs until these bytes are freed. Only a leader submits it, because the
-    cluster's quotas depend on its machine."""
+    """Evict extended keys and runs until these bytes are freed. Only a leader submits it, because
+    the cluster's quotas depend on its machine."""
 
     memory_bytes: int
     disk_bytes: int
@@ -104,6 +105,9 @@ def _check(state: State) -> None:
             workflow = tables.flows.workflows.get(serial)
             has_ended = workflow is not None and workflow.state in TERMINAL
         invariant(has_ended, "only a finished run can be evicted", serial)
+    for stone in state.tombstones.values():
+        if stone.extended:
+            expected.add_key(*extension_of(stone))
     invariant(_derived(extensions) == _derived(expected), "indexes of extensions")
     marked = {task.serial for task in state.tasks.values() if task.extended}
     marked |= {one.serial for one in tables.flows.workflows.values() if one.extended_until_ms}
@@ -112,9 +116,13 @@ def _check(state: State) -> None:
 
 
 def _derived(extensions: Extensions) -> object:
-    pools = {at: (list(one.serials), one.tasks, one.size) for at, one in extensions.pools.items()}
+    pools = {
+        scope: (list(one.serials), list(one.keys), one.tasks, one.size)
+        for scope, one in extensions.pools.items()
+    }
     members = {owner: list(serials) for owner, serials in extensions.members.items()}
-    return pools, members, list(extensions.orphaned), len(extensions.scans)
+    timers = len(extensions.scans), extensions.scans.deadline_of(KEYS_TIMER, 0)
+    return pools, members, list(extensions.orphaned), timers
 
 
 def _size(tables: ExtensionTables) -> int:
@@ -123,6 +131,17 @@ def _size(tables: ExtensionTables) -> int:
 
 def _scans(tables: ExtensionTables) -> Timers:
     return tables.tasks.extensions.scans
+
+
+def _handle_due(ctx: Context, tables: ExtensionTables) -> None:
+    """Continue the scans for members and purge expired keys, within a budget of their own."""
+    left, scans = ctx.limits.max_expiries_per_batch, tables.tasks.extensions.scans
+    while left > 0 and (due := scans.pop_due(ctx.now_ms)) is not None:
+        kind, owner = due
+        if kind == KEYS_TIMER:
+            left -= expire_keys(ctx, tables, left)
+        else:
+            left -= max(1, scan(ctx, tables, owner, left))
 
 
 def _pressure(tables: ExtensionTables) -> Sized:
@@ -143,5 +162,5 @@ EXTENSIONS: Final = Domain(
     size=_size,
     chore=Chore(450, has_work, work),
     follow=Follow(_pressure, _follow),
-    retention=Retention(_scans, scan_due),
+    retention=Retention(_scans, _handle_due),
 )

@@ -1,8 +1,12 @@
-"""The eviction of extended runs, oldest first, from the scopes that are under pressure."""
+"""The eviction of extended keys and runs from the scopes that are under pressure.
+
+Keys go first, so that a day's worth of them does not displace failed runs. Within each kind, the
+oldest goes first."""
 
 from __future__ import annotations
 
 from itertools import islice
+from typing import Final
 
 from coord.core.base.bounds import may_be_beyond
 from coord.core.base.context import Context
@@ -11,15 +15,20 @@ from coord.core.extensions.members import settle_orphan
 from coord.core.journal.state import remove_left_journals, tables_size
 from coord.core.tasks.extensions import (
     DISK,
+    MEMORY,
     NAMESPACE,
     QUEUE,
     TASK_COUNT,
     WORKFLOW_COUNT,
+    ExtendedKey,
     Scope,
 )
 from coord.core.tasks.queues.quota import kept_tasks, taken_by
+from coord.core.tasks.retention import drop_extended_stone
 from coord.core.workflows.evaluation import engine
 from coord.core.workflows.lifecycle.instances import evict
+
+_KEYS_A_STEP: Final = 4
 
 
 def has_work(tables: ChildTables) -> bool:
@@ -36,7 +45,9 @@ def work(ctx: Context, tables: ChildTables, max_steps: int) -> int:
     for scope in list(islice(extensions.pressure, max(0, left))):
         while left > 0:
             left -= 1
-            if scope not in extensions.pools or not _is_over_quota(ctx, tables, scope):
+            if _evict_keys(ctx, tables, scope):
+                continue
+            if not len(extensions.pool(scope).serials) or not _is_over_quota(ctx, tables, scope):
                 extensions.pressure.remove(scope)
                 break
             if scope[0] == NAMESPACE:
@@ -46,6 +57,33 @@ def work(ctx: Context, tables: ChildTables, max_steps: int) -> int:
                 break
             left = _clean_up(ctx, tables, left)
     return max_steps - max(0, left)
+
+
+def _evict_keys(ctx: Context, tables: ChildTables, scope: Scope) -> bool:
+    """Evict a few keys if that helps, and return whether it did."""
+    extensions = tables.tasks.extensions
+    keys = extensions.pool(scope).keys
+    for done in range(_KEYS_A_STEP):
+        if not len(keys) or not _is_over_quota(ctx, tables, scope, by_keys=True):
+            return done > 0
+        key = keys.first()
+        _drop_key(ctx, tables, key)
+        if key.until_ms > ctx.now_ms:
+            extensions.count_key_eviction(scope[0])
+    return True
+
+
+def expire_keys(ctx: Context, tables: ChildTables, at_most: int) -> int:
+    """Purge the keys whose extensions have ended, and return their number."""
+    keys, done = tables.tasks.extensions.pool(MEMORY).keys, 0
+    while done < at_most and len(keys) and keys.first().until_ms <= ctx.now_ms:
+        _drop_key(ctx, tables, keys.first())
+        done += 1
+    return done
+
+
+def _drop_key(ctx: Context, tables: ChildTables, key: ExtendedKey) -> None:
+    drop_extended_stone(tables.tasks, key.serial)
 
 
 def _clean_up(ctx: Context, tables: ChildTables, left: int) -> int:
@@ -70,15 +108,20 @@ def _clean_up(ctx: Context, tables: ChildTables, left: int) -> int:
             return left
 
 
-def _is_over_quota(ctx: Context, tables: ChildTables, scope: Scope) -> bool:
+def _is_over_quota(
+    ctx: Context, tables: ChildTables, scope: Scope, *, by_keys: bool = False
+) -> bool:
+    """With `by_keys`, ignore the task quotas of queues and namespaces, which count no keys."""
     tasks = tables.tasks
     kind, namespace, name = scope
     if kind == QUEUE:
         queue = tasks.queues[namespace, name]
-        return 0 < queue.quota_tasks < kept_tasks(queue) or 0 < queue.quota_bytes < queue.size
+        has_too_many = not by_keys and 0 < queue.quota_tasks < kept_tasks(queue)
+        return has_too_many or 0 < queue.quota_bytes < queue.size
     if kind == NAMESPACE:
-        quota, taken = tasks.namespace_quotas.get(namespace), taken_by(tasks, namespace)
-        return quota is not None and (0 < quota[0] < taken.tasks or 0 < quota[1] < taken.size)
+        max_tasks, max_bytes = tasks.namespace_quotas.get(namespace) or (0, 0)
+        taken = taken_by(tasks, namespace)
+        return (not by_keys and 0 < max_tasks < taken.tasks) or 0 < max_bytes < taken.size
     if scope == TASK_COUNT:
         return may_be_beyond(len(tasks.tasks) + len(tasks.tombstones), ctx.limits.max_tasks)
     if scope == WORKFLOW_COUNT:

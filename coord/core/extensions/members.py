@@ -13,7 +13,15 @@ from coord.core.tasks.attempts.leases import expire_task
 from coord.core.tasks.extensions import RETENTION_TIMER, Extension
 from coord.core.tasks.lifecycle.ending import unblock_key
 from coord.core.tasks.queues.turns import blocks_key
-from coord.core.tasks.retention import KEY_MS, RESULT_MS, forget_completed, kept_ms, task_extension
+from coord.core.tasks.retention import (
+    KEY_MS,
+    RESULT_MS,
+    extend_key,
+    forget_completed,
+    kept_ms,
+    key_outlasts,
+    task_extension,
+)
 from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.evaluation.engine import workflow_due
 from coord.core.workflows.lifecycle import keys
@@ -24,14 +32,8 @@ from coord.core.workflows.state.records import TERMINAL, WORKFLOW_TIMER
 _MIN_RESCAN_MS: Final = 60_000
 
 
-def scan_due(ctx: Context, tables: ChildTables) -> None:
-    """Continue the scans for members, within a budget of their own."""
-    left, scans = ctx.limits.max_expiries_per_batch, tables.tasks.extensions.scans
-    while left > 0 and (due := scans.pop_due(ctx.now_ms)) is not None:
-        left -= max(1, _scan(ctx, tables, due[1], left))
-
-
-def _scan(ctx: Context, tables: ChildTables, owner: int, at_most: int) -> int:
+def scan(ctx: Context, tables: ChildTables, owner: int, at_most: int) -> int:
+    """Continue the scan for the members of a run, and return how many runs it has examined."""
     extensions = tables.tasks.extensions
     row = extensions.rows.edit(owner)
     serials = _kept_for(tables, owner, row.scanned, at_most)
@@ -94,7 +96,7 @@ def _as_member(tables: ChildTables, serial: int, released_ms: int) -> Extension 
         return task_extension(tables.tasks, task, released_ms)
     if task.state is COMPLETED:
         released_ms += kept_ms(task)
-    # A member leaves no tombstone, so its idempotency key must have expired too.
+    # A member can be evicted with its idempotency key, whose guaranteed period must have ended too.
     key_ends_ms = task.since_ms + (task.options.retention_ms or KEY_MS)
     return task_extension(tables.tasks, task, max(released_ms, key_ends_ms))
 
@@ -115,7 +117,10 @@ def settle_orphan(ctx: Context, tables: ChildTables) -> None:
     if task is None:
         _expire_workflow(ctx, tables, serial)
     elif task.state is COMPLETED:
+        key_stays = key_outlasts(ctx, tasks, task)
         forget_completed(ctx, tasks, tasks.queues.edit(task.queue), task)
+        if key_stays:
+            extend_key(tasks, task)
     else:
         expire_task(ctx, tasks, serial)
 

@@ -19,8 +19,10 @@ from coord.core.base.names import Name
 from coord.core.idle_queues.state import USE_RECORDED_SINCE, IdleQueueTables, Sweep, retention_ms
 from coord.core.tasks.commands.queues import remove_queue
 from coord.core.tasks.covering import count_kept_keys
+from coord.core.tasks.extensions import IDLE_QUEUE
 from coord.core.tasks.queues.quota import kept_tasks
 from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.retention import count_extended_keys, drop_extended_keys
 
 _SWEEPS_PER_PERIOD: Final = 100  # at most
 _PAUSE_PER_QUEUE_MS: Final = 1  # at least, so that sweeps take about 1% of the time at most
@@ -28,7 +30,8 @@ _EXPIRIES_PER_QUEUE: Final = 4  # a step examines fewer queues than a batch may 
 
 
 def is_idle(tables: IdleQueueTables, queue: Queue) -> bool:
-    """Return whether a queue can be dropped without losing anything but its counters.
+    """Return whether a queue can be dropped without losing anything but its counters and extended
+    idempotency keys, which must not use up the limit on queues.
 
     Schedules, subscriptions, agents, workflows and waiting claims only name a queue. They work
     without it, and the next task creates it again."""
@@ -40,7 +43,7 @@ def is_idle(tables: IdleQueueTables, queue: Queue) -> bool:
         or name in tasks.retries
         or name in tables.history.excluded
         or queue.paused
-        or queue.stones
+        or queue.stones > count_extended_keys(tasks, queue)
         or queue.cached_results
         or name in tasks.declared.ranked
         or name in tasks.events.routes
@@ -91,7 +94,7 @@ def continue_sweep(ctx: Context, tables: IdleQueueTables, _: int) -> None:
             if expires_ms > ctx.now_ms:
                 next_ms = min(next_ms, expires_ms)
             else:
-                steps -= _drop(tables, queue, steps + 1)
+                steps -= _drop(ctx, tables, queue, steps + 1)
         elif (found := _queue_after(tables, after)) is not None:
             after = found.name
             if is_idle(tables, found):
@@ -115,13 +118,14 @@ def _last_use_ms(tables: IdleQueueTables, queue: Queue) -> int:
     return max(queue.used_ms, tables.tasks.settings.get(USE_RECORDED_SINCE) or 0)
 
 
-def _drop(tables: IdleQueueTables, queue: Queue, at_most: int) -> int:
-    """Drop a queue, and return how many accounts of its tenants were closed for that. If it has
-    more than `at_most`, the next step continues with it."""
+def _drop(ctx: Context, tables: IdleQueueTables, queue: Queue, at_most: int) -> int:
+    """Drop a queue, and return how many keys and accounts of its tenants were removed for that. If
+    it has more than `at_most` of either, the next step continues with it."""
+    keys = drop_extended_keys(ctx, tables.tasks, queue, at_most, IDLE_QUEUE)
     tenants = queue.ready.tenants
     accounts = 0 if tenants is None else len(tenants)
-    if tenants is not None and tenants.clear(at_most):
+    if queue.stones or (tenants is not None and tenants.clear(at_most)):
         tables.recent.insert((queue.used_revision, queue.name), True)
         return at_most
     remove_queue(tables.tasks, queue)
-    return accounts
+    return keys + accounts

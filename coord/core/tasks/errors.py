@@ -9,6 +9,7 @@ from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Earlier, Sentence, Values, without
 from coord.core.tasks.queues.records import Queue, Tombstone
 from coord.core.tasks.records import Task, task_id_of
+from coord.core.tasks.states import COMPLETED, TaskState
 
 _REDRIVES: Final = "redrives_of_one_queue"
 _ALONE: Final = "task_without_workflow"
@@ -24,6 +25,7 @@ def task_forgotten(stone: Tombstone) -> Rejected:
         Reason.TASK_NOT_FOUND,
         ("forgotten", "early" if stone.early else "in_time"),
         ("queue", stone.queue[1]),
+        *([] if stone.state == COMPLETED else [("state", TaskState(stone.state).name)]),
         ("task_id", task_id_of(stone.serial)),
     )
 
@@ -34,6 +36,13 @@ def _task_not_found(values: Values) -> str:
         return (
             f"task {task_id!a} was not found: it never existed, or its retention period has expired"
         )
+    if "state" in values:
+        ending = (
+            "was cancelled and purged"
+            if values["state"] == "CANCELLED"
+            else "failed and was evicted"
+        )
+        return f"task {task_id} {ending}; only its idempotency key is still stored"
     how = (
         f"the retention policy of queue {values['queue']!a} purged it early"
         if values["forgotten"] == "early"

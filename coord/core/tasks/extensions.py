@@ -1,9 +1,12 @@
-"""The tasks and workflows that are kept beyond their guaranteed retention period.
+"""The tasks, workflows and idempotency keys that are kept beyond their guaranteed retention period.
 
 A dead task or a failed workflow with the default retention is not purged when that
 period ends. It gets an *extension* instead, as do its *members*, the runs kept only for it.
 Extended runs use spare capacity: quotas admit work as if they were gone, and record the *pressure*
 that has them evicted.
+
+The idempotency key of a purged task is extended in the same way, until a day after the task's end.
+Such a key has no row here, because its tombstone records the extension.
 
 The methods here change only these tables, so they can be called in the middle of a transition.
 `coord.core.extensions` finds the members and evicts."""
@@ -12,7 +15,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.common.records import dataclass
+from coord.common.records import NamedTuple, dataclass
 from coord.core.base.names import Name
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
@@ -20,8 +23,11 @@ from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.timers import Timers
 
 EXTENDED_MS: Final = 14 * 86_400_000
+EXTENDED_KEY_MS: Final = 86_400_000
 RETENTION_TIMER: Final = 450  # ident: serial; among `Extensions.scans`
+KEYS_TIMER: Final = 451  # ident: 0; the end of the first extended key, among `Extensions.scans`
 _ROW_BYTES: Final = 350
+_KEY_BYTES: Final = 150  # an `ExtendedKey` and its places in the pools
 
 Scope = tuple[str, str, str]
 """What a quota or limit covers: its kind, and the namespace and the queue if it has them."""
@@ -34,6 +40,9 @@ TASK_COUNT: Final[Scope] = ("task_count", "", "")
 WORKFLOW_COUNT: Final[Scope] = ("workflow_count", "", "")
 ID_REUSED: Final = "id_reused"
 REASONS: Final = (QUEUE, NAMESPACE, MEMORY[0], DISK[0], TASK_COUNT[0], WORKFLOW_COUNT[0], ID_REUSED)
+IDLE_QUEUE: Final = "idle_queue"
+KEY_REASONS: Final = (*REASONS, IDLE_QUEUE)
+_OF_KEYS: Final = "key/"  # precedes a reason in `Extensions.evictions`
 
 
 def queue_scope(name: Name) -> Scope:
@@ -62,12 +71,21 @@ class Extension:
     rescan_ms: int = 0  # the first time at which a run that it has skipped may be a member
 
 
-class Pool:
-    """The extended runs in one scope, and the tasks and bytes that their eviction frees."""
+class ExtendedKey(NamedTuple):
+    """An idempotency key past its guaranteed period. Keys expire and are evicted in this order."""
 
-    __slots__ = ("serials", "size", "tasks")
+    until_ms: int
+    serial: int  # of its tombstone
+
+
+class Pool:
+    """The extended runs and keys in one scope, and the tasks and bytes that their eviction
+    frees."""
+
+    __slots__ = ("keys", "serials", "size", "tasks")
 
     def __init__(self) -> None:
+        self.keys: SortedKeys[ExtendedKey] = SortedKeys()
         self.serials: SortedKeys[int] = SortedKeys()
         self.tasks = 0
         self.size = 0
@@ -99,8 +117,9 @@ class Extensions:
 
     @property
     def size(self) -> int:
-        """The bytes that the rows take."""
-        return self.rows.size * _ROW_BYTES
+        """The bytes that the rows and the index of keys take."""
+        pool = self.pools.get(MEMORY)
+        return 0 if pool is None else self.rows.size * _ROW_BYTES + len(pool.keys) * _KEY_BYTES
 
     def pool(self, scope: Scope) -> Pool:
         """Return what can be evicted in a scope."""
@@ -149,6 +168,33 @@ class Extensions:
                 if row.owner not in self.rows:
                     self.orphaned.remove(row.owner)
 
+    def add_key(self, key: ExtendedKey, scopes: tuple[Scope, ...], size: int) -> None:
+        """Index an extended key, whose `size` counts for the cluster's memory and for `scopes`."""
+        for scope in (MEMORY, *scopes):
+            pool = self.pools.get(scope)
+            if pool is None:
+                pool = self.pools[scope] = Pool()
+            pool.keys.add(key)
+            pool.size += size
+        self._arm_keys()
+
+    def remove_key(self, key: ExtendedKey, scopes: tuple[Scope, ...], size: int) -> None:
+        """Undo `add_key`."""
+        for scope in (MEMORY, *scopes):
+            pool = self.pools[scope]
+            pool.keys.remove(key)
+            pool.size -= size
+            if not len(pool.keys) and not len(pool.serials):
+                del self.pools[scope]
+        self._arm_keys()
+
+    def _arm_keys(self) -> None:
+        keys = self.pool(MEMORY).keys
+        if len(keys):
+            self.scans.arm(KEYS_TIMER, 0, keys.first().until_ms)
+        else:
+            self.scans.disarm(KEYS_TIMER, 0)
+
     def retried(self, serial: int, now_ms: int) -> None:
         """Remove the extension of a run that runs again. A member may become one again later."""
         row = self.rows.get(serial)
@@ -167,7 +213,7 @@ class Extensions:
         return 0
 
     def press(self, scope: Scope) -> None:
-        """Have the extended runs of a scope evicted until it is within its quota."""
+        """Have the extended keys and runs of a scope evicted until it is within its quota."""
         if scope in self.pools and scope not in self.pressure:
             self.pressure.insert(scope, 0)
 
@@ -176,6 +222,13 @@ class Extensions:
             self.evictions.replace(reason, self.evictions[reason] + 1)
         else:
             self.evictions.insert(reason, 1)
+
+    def count_key_eviction(self, reason: str) -> None:
+        """Count a key or workflow ID that can be used again earlier than if there were room."""
+        self.count_eviction(_OF_KEYS + reason)
+
+    def evicted_keys(self, reason: str) -> int:
+        return self.evictions.get(_OF_KEYS + reason) or 0
 
     def _count(self, serial: int, row: Extension, change: int) -> None:
         scopes = [MEMORY, TASK_COUNT if row.queue else WORKFLOW_COUNT]
@@ -192,7 +245,7 @@ class Extensions:
             pool.size += change * (row.size if scope[0] == QUEUE else row.size + row.attached_size)
             if change > 0:
                 pool.serials.add(serial)
-            elif len(pool.serials) > 1:
+            elif len(pool.serials) > 1 or len(pool.keys):
                 pool.serials.remove(serial)
             else:
                 del self.pools[scope]

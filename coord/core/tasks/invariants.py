@@ -298,9 +298,14 @@ def _check_retained(state: State, queue: Queue) -> None:
     invariant(queue.kept_by_parents == len(of_parents), "tasks kept by parents", queue.name)
     invariant(sorted(rows) == in_lines, "lines hold the compact tasks", (queue.name, rows))
     invariant(queue.kept_by_flows == len(of_flows), "tasks kept by workflows", queue.name)
-    own = [stone.serial for stone in state.tombstones.values() if stone.queue == queue.name]
-    invariant(sorted(stones) == own, "lines hold the tombstones", (queue.name, stones))
+    own = [stone for stone in state.tombstones.values() if stone.queue == queue.name]
+    guaranteed = [stone.serial for stone in own if not stone.extended]
+    invariant(sorted(stones) == guaranteed, "lines hold the tombstones", (queue.name, stones))
     invariant(queue.stones == len(own), "count of tombstones", queue.name)
+    for stone in own:
+        known, where = queue.known_keys.get(stone.idempotency_key), (queue.name, stone.serial)
+        invariant(known == stone.serial, "idempotency key names its tombstone", where)
+        invariant(stone.serial not in state.tasks, "only the forgotten have tombstones", where)
     for retention_ms, line in queue.retained.items():
         _check_line(state, queue, retention_ms, line)
     size = sum(state.tasks[serial].size for serial in rows)
@@ -318,10 +323,6 @@ def _check_line(state: State, queue: Queue, retention_ms: int, line: Retained) -
     invariant(ends == sorted(ends), "completed tasks are in order of their end", where)
     ends = [stone.ended_revision for stone in stones]
     invariant(ends == sorted(ends), "tombstones are in order of the end of their tasks", where)
-    for stone in stones:
-        known = queue.known_keys.get(stone.idempotency_key)
-        invariant(known == stone.serial, "idempotency key names its tombstone", where)
-        invariant(stone.serial not in state.tasks, "only the forgotten have tombstones", where)
     due = [task.since_ms + kept_ms(task) for task in tasks[:1]]
     due += [stone_ends_ms(stone) for stone in stones[:1]]
     armed = state.task_tables.retention_timers.deadline_of(RETENTION_TIMER, where)

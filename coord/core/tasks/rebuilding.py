@@ -22,7 +22,7 @@ from coord.core.tasks.queues.quota import count_namespaces
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_in_line, line_name
 from coord.core.tasks.records import Task
-from coord.core.tasks.retention import arm_line, line_of
+from coord.core.tasks.retention import arm_line, extension_of, line_of
 from coord.core.tasks.states import CLAIMED, FINISHED, READY, TaskState
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, enter_keyed, has_timer, pinned_until_ms, sorted_index
@@ -179,7 +179,10 @@ def _rebuild_stones(ctx: Context, tables: TaskTables) -> None:
     for stone in sorted(tables.tombstones.values(), key=lambda stone: stone.ended_revision):
         queue = tables.queues[stone.queue]
         stone.queue = queue.name
-        line_of(queue, stone.retention_ms).stones.append(stone.serial)
+        if stone.extended:
+            tables.extensions.add_key(*extension_of(stone))
+        else:
+            line_of(queue, stone.retention_ms).stones.append(stone.serial)
         queue.stones += 1
         add_size(tables, queue, tombstone_size(stone))
         queue.known_keys.put(stone.idempotency_key, stone.serial)

@@ -12,16 +12,20 @@ results, or because the policy of the queue purged the task early.
     dead or cancelled, by default KEY_MS                  KEY_MS
 
 Dead and cancelled tasks keep their payloads, because they can be retried, and have a timer each.
-By default, a dead task then stays without its key (`coord.core.tasks.extensions`).
-Children are kept for their parents first (`coord.core.tasks.family`)."""
+Children are kept for their parents first (`coord.core.tasks.family`).
+
+The table shows the guaranteed periods. While there is room (`coord.core.tasks.extensions`), a dead
+task with the default retention stays longer, and so does a *lasting* key (see `has_lasting_key`):
+for as long as its dead task, and at least for EXTENDED_KEY_MS after the end of any task."""
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
-from coord.core.base.levels import EXTENSIONS_LEVEL, FORK_LEVEL
+from coord.core.base.levels import EXTENSIONS_LEVEL, FORK_LEVEL, LASTING_KEYS_LEVEL
 from coord.core.base.timers import Timers
 from coord.core.base.values import Ref
 from coord.core.blobs.attaching import drop_payload
@@ -35,14 +39,25 @@ from coord.core.tasks.accounting import (
     task_size,
     tombstone_size,
 )
-from coord.core.tasks.extensions import EXTENDED_MS, Extension
+from coord.core.tasks.extensions import (
+    EXTENDED_KEY_MS,
+    EXTENDED_MS,
+    TASK_COUNT,
+    ExtendedKey,
+    Extension,
+    Scope,
+    namespace_scope,
+    queue_scope,
+)
 from coord.core.tasks.queues.records import Queue, Retained, Tombstone
 from coord.core.tasks.records import RETENTION_TIMER, TASK_TIMER, UNKNOWN_ATTEMPT, Task
+from coord.core.tasks.sparing import is_spared
 from coord.core.tasks.states import COMPLETED, DEAD
 from coord.core.tasks.tables import TaskTables
 
 RESULT_MS: Final = 600_000
 KEY_MS: Final = 3_600_000
+_CHAT_KEY: Final = re.compile("chat/[0-9a-f]{64}")  # as all released chat endpoints form it
 
 
 def has_payload(tables: TaskTables, task: Task) -> bool:
@@ -61,13 +76,78 @@ def purged_at_ms(task: Task) -> int:
     return task.since_ms + (EXTENDED_MS if task.extended else kept_ms(task))
 
 
+def may_last(ctx: Context, tables: TaskTables, serial: int) -> bool:
+    """Return whether the key of a task, or the ID of a workflow, may outlast its guaranteed period.
+    The SDKs draw those of called children and cleanups themselves, and the code of a spared parent
+    may count on using one again."""
+    if ctx.level < LASTING_KEYS_LEVEL:
+        return False
+    link = tables.family.links.get(serial)
+    return link is None or not (link.called or link.cleanup or is_spared(ctx, tables, serial))
+
+
+def has_lasting_key(ctx: Context, tables: TaskTables, task: Task) -> bool:
+    """Return whether a task has a user's idempotency key, and the default retention."""
+    key = task.idempotency_key
+    if not key or task.options.retention_ms or _CHAT_KEY.fullmatch(key):
+        return False
+    return may_last(ctx, tables, task.serial)
+
+
+def key_outlasts(ctx: Context, tables: TaskTables, task: Task) -> bool:
+    """Return whether the key of a finished task is to be extended if the task is purged now."""
+    return task.since_ms + EXTENDED_KEY_MS > ctx.now_ms and has_lasting_key(ctx, tables, task)
+
+
+def extend_key(tables: TaskTables, task: Task) -> None:
+    """Give an extended tombstone to a task that has just been purged together with its key."""
+    queue = tables.queues.edit(task.queue)
+    stone = _add_stone(tables, queue, task, early=False, lasting=True)
+    queue.known_keys.put(stone.idempotency_key, stone.serial)
+    _extend_stone(tables, stone.serial)
+
+
+def _extend_stone(tables: TaskTables, serial: int) -> None:
+    stone = tables.tombstones.edit(serial)
+    stone.extended = True
+    tables.extensions.add_key(*extension_of(stone))
+
+
+def extension_of(stone: Tombstone) -> tuple[ExtendedKey, tuple[Scope, ...], int]:
+    """Return the arguments of `Extensions.add_key` for a tombstone."""
+    scopes = (TASK_COUNT, namespace_scope(stone.queue[0]), queue_scope(stone.queue))
+    key = ExtendedKey(stone.ended_ms + EXTENDED_KEY_MS, stone.serial)
+    return key, scopes, tombstone_size(stone)
+
+
+def count_extended_keys(tables: TaskTables, queue: Queue) -> int:
+    """Return how many of a queue's tombstones can be evicted."""
+    return len(tables.extensions.pool(queue_scope(queue.name)).keys)
+
+
+def drop_extended_keys(
+    ctx: Context, tables: TaskTables, queue: Queue, at_most: int, reason: str = ""
+) -> int:
+    """Purge the oldest extended tombstones of a queue, and return their number. With a `reason`,
+    those that have not expired count as evicted."""
+    keys = tables.extensions.pool(queue_scope(queue.name)).keys
+    count = max(0, min(at_most, len(keys)))
+    for _ in range(count):
+        key = keys.first()
+        drop_extended_stone(tables, key.serial)
+        if reason and key.until_ms > ctx.now_ms:
+            tables.extensions.count_key_eviction(reason)
+    return count
+
+
 def extend_task(ctx: Context, tables: TaskTables, task: Task) -> bool:
     """Keep a dead task whose default retention period has expired. Return whether it stays."""
     until_ms = task.since_ms + EXTENDED_MS
     qualifies = task.state is DEAD and not task.options.retention_ms and until_ms > ctx.now_ms
     if ctx.level < EXTENSIONS_LEVEL or not qualifies:
         return False
-    _expire_key(tables, task)
+    if not has_lasting_key(ctx, tables, task):
+        _expire_key(tables, task)
     row = task_extension(tables, task, task.since_ms + KEY_MS)
     row.until_ms, task.extended = until_ms, True
     tables.extensions.add(task.serial, row)
@@ -94,6 +174,10 @@ def expire_key_of_member(ctx: Context, tables: TaskTables, queue: Queue, key: st
     task, ends_ms = tables.tasks[serial], tables.extensions.rows[serial].since_ms
     if task.state is COMPLETED and not task.options.retention_ms:
         ends_ms += KEY_MS - RESULT_MS
+    if has_lasting_key(ctx, tables, task):
+        if task.state is DEAD:
+            return
+        ends_ms = max(ends_ms, task.since_ms + EXTENDED_KEY_MS)
     if ends_ms <= ctx.now_ms:
         _expire_key(tables, task)
 
@@ -210,7 +294,10 @@ def _forget_due_of(
         stone = tables.tombstones[line.stones[0]]
         if stone_ends_ms(stone) > now_ms:
             break
-        drop_first_stone(tables, queue, line)
+        if stone.lasting:
+            _extend_stone(tables, line.stones.popleft())
+        else:
+            drop_first_stone(tables, queue, line)
         done += 1
     while done < at_most and line.rows:
         task = tables.tasks[line.rows.first()]
@@ -234,13 +321,16 @@ def forget_first(
     """Purge the first completed task of a line. With `leave_stone`, its idempotency key gets a
     tombstone. This takes no revision, because no client can wait for it. The caller arms the
     line."""
-    task = _remove(ctx, tables, queue, line.rows.popleft())
+    task = tables.tasks[line.rows.popleft()]
+    # This needs the link to its parent, which is removed with the task.
+    lasting = task.idempotency_key != "" and has_lasting_key(ctx, tables, task)
+    _remove(ctx, tables, queue, task.serial)
     if early:
         queue.forgotten_early_total += 1
     if not task.idempotency_key:
         return
     if leave_stone:
-        _leave_stone(tables, queue, line, task, early)
+        line.stones.append(_add_stone(tables, queue, task, early=early, lasting=lasting).serial)
     else:
         queue.known_keys.pop(task.idempotency_key)
 
@@ -255,7 +345,7 @@ def forget_completed(ctx: Context, tables: TaskTables, queue: Queue, task: Task)
     arm_line(ctx, tables, queue, retention_ms)
 
 
-def _remove(ctx: Context, tables: TaskTables, queue: Queue, serial: int) -> Task:
+def _remove(ctx: Context, tables: TaskTables, queue: Queue, serial: int) -> None:
     task = tables.tasks.remove(serial)
     invariant(task.state is COMPLETED, "what is retained is completed", serial)
     queue.completed.remove(serial)
@@ -269,10 +359,11 @@ def _remove(ctx: Context, tables: TaskTables, queue: Queue, serial: int) -> Task
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
     tables.prefixes.task_purged(serial)
-    return task
 
 
-def _leave_stone(tables: TaskTables, queue: Queue, line: Retained, task: Task, early: bool) -> None:
+def _add_stone(
+    tables: TaskTables, queue: Queue, task: Task, *, early: bool, lasting: bool
+) -> Tombstone:
     stone = Tombstone(
         task.serial,
         queue.name,
@@ -282,16 +373,29 @@ def _leave_stone(tables: TaskTables, queue: Queue, line: Retained, task: Task, e
         task.since_ms,
         task.options.retention_ms,
         early,
+        lasting,
+        state=int(task.state),
     )
     tables.tombstones.insert(stone.serial, stone)
-    line.stones.append(stone.serial)
     queue.stones += 1
     add_size(tables, queue, tombstone_size(stone))
+    return stone
 
 
 def drop_first_stone(tables: TaskTables, queue: Queue, line: Retained) -> None:
     """Purge the first tombstone of a line. The caller arms the line."""
-    stone = tables.tombstones.remove(line.stones.popleft())
+    _drop_stone(tables, queue, line.stones.popleft())
+
+
+def drop_extended_stone(tables: TaskTables, serial: int) -> None:
+    """Purge an extended tombstone."""
+    stone = tables.tombstones[serial]
+    tables.extensions.remove_key(*extension_of(stone))
+    _drop_stone(tables, tables.queues.edit(stone.queue), serial)
+
+
+def _drop_stone(tables: TaskTables, queue: Queue, serial: int) -> None:
+    stone = tables.tombstones.remove(serial)
     queue.stones -= 1
     add_size(tables, queue, -tombstone_size(stone))
     queue.known_keys.pop(stone.idempotency_key)

@@ -11,7 +11,7 @@ from coord.core.boards.state import board_store
 from coord.core.explain.counts import object_counts
 from coord.core.locks.state import BARRIER, GROUP, PLAIN
 from coord.core.schedules.state import MISSED, SKIPPED, STARTED, schedule_tables
-from coord.core.tasks.extensions import REASONS
+from coord.core.tasks.extensions import KEY_REASONS, REASONS
 from coord.core.topics.state import topic_tables
 from coord.core.workflows.state.tables import flow_tables
 from coord.node.metrics.families import Counter, Family, Gauge, LabelValues, Node
@@ -41,6 +41,11 @@ def _schedule_outcomes(node: Node) -> dict[LabelValues, float]:
 def _evictions(node: Node) -> dict[LabelValues, float]:
     totals = node.state.task_tables.extensions.evictions
     return {(reason,): totals.get(reason) or 0 for reason in REASONS}
+
+
+def _key_evictions(node: Node) -> dict[LabelValues, float]:
+    extensions = node.state.task_tables.extensions
+    return {(reason,): extensions.evicted_keys(reason) for reason in KEY_REASONS}
 
 
 def _object_shares(node: Node) -> dict[LabelValues, float]:
@@ -88,6 +93,13 @@ CLUSTER: Final[tuple[Family, ...]] = (
         "coord_failed_runs_evicted_total",
         "Dead tasks and failed workflows that were evicted within 14 days to admit new work.",
         _evictions,
+        ("reason",),
+    ),
+    Counter(
+        "coord_idempotency_keys_evicted_total",
+        "Idempotency keys, workflow IDs and message IDs that were evicted after their guaranteed "
+        "period to admit new work. A repeated request with one of them runs again.",
+        _key_evictions,
         ("reason",),
     ),
     Gauge("coord_schedules", "Schedules.", lambda node: len(schedule_tables(node.state).schedules)),

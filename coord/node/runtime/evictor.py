@@ -1,4 +1,4 @@
-"""Has extended runs evicted before the cluster's memory or disk quota is reached."""
+"""Has extended keys and runs evicted before the cluster's memory or disk quota is reached."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Evictor(Part):
     def on_applied(self, events: Iterable[Event]) -> None:
         state = self._state()
         extensions = state.task_tables.extensions
-        if not extensions.rows.size or self._is_proposing or not self._leadership.is_leader:
+        if not extensions.pools or self._is_proposing or not self._leadership.is_leader:
             return
         memory, disk = self._quota.usage(state, self._leadership.members.values())
         command = EvictRuns(_excess(extensions, memory), _excess(extensions, disk))

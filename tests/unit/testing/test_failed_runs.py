@@ -195,29 +195,16 @@ async def test_explicit_retention_and_cancelled_runs_are_not_extended(
     assert (len(state.tasks), len(state.parts["workflows"].workflows)) == (0, 0)
 
 
-async def test_an_idempotency_key_expires_after_an_hour(cluster: LocalCluster) -> None:
-    tasks = cluster.client.tasks
-    (dead,) = await dead_tasks(cluster.client, 1, idempotency_key="k")
-    await cluster.advance(minutes=59)
-    assert (await tasks.submit("q", bytes(1), idempotency_key="k")).task_id == dead
-    await cluster.advance(minutes=2)
-    second = await tasks.submit("q", b"other", idempotency_key="k")
-    await tasks.retry(dead)
-    await tasks.cancel(dead)
-    await cluster.advance(hours=2)
-    assert (
-        (await tasks.submit("q", b"other", idempotency_key="k")).task_id == second.task_id != dead
-    )
-
-
 @pytest.mark.slow
 @pytest.mark.usefixtures("_restored_twin")
-async def test_ids_of_failed_runs_and_their_children_can_be_reused(cluster: LocalCluster) -> None:
+async def test_ids_of_a_failed_runs_children_can_be_reused_after_a_day(
+    cluster: LocalCluster,
+) -> None:
     for day in (1, 2):
-        await campaign.start(day, id="daily")
+        await campaign.start(1, id="daily")
         await nightly.submit()
         await work_then_wait(cluster, hours=25 if day == 1 else 0)
-        assert (paid.count("plan"), paid.count("helper")) == (day, 2 * day)
+        assert (paid.count("plan"), paid.count("helper")) == (1, 2 * day)
     names = {name for (_, name), _ in state_of(cluster).parts["workflows"].by_name.items()}
     assert names == {"daily", "daily/report", "daily/review", "sync"}
     assert set(evictions(cluster)) == {"id_reused"}

@@ -30,7 +30,7 @@ from coord.core.tasks.causes import Cause, cause_of, note_cause
 from coord.core.tasks.errors import task_finished, task_not_claimed, task_not_found
 from coord.core.tasks.flows import Halt
 from coord.core.tasks.holding import holding_pause
-from coord.core.tasks.lifecycle.ending import end, forget
+from coord.core.tasks.lifecycle.ending import end, forget_but_key
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.parking import note_return
 from coord.core.tasks.queues.ranks import change_needs
@@ -146,7 +146,7 @@ def _task_due(ctx: Context, tables: TaskTables, task: Task) -> None:
     now_ms, serial, options, lease = ctx.now_ms, task.serial, task.options, task.lease
     if task.finished:
         if not extend_task(ctx, tables, task):
-            forget(ctx, tables, serial)
+            forget_but_key(ctx, tables, task)
     elif 0 < task.dies_at_ms <= now_ms:
         _time_out_task(ctx, tables, serial)
     elif task.state is READY:

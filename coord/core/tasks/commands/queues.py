@@ -45,7 +45,7 @@ from coord.core.tasks.queues.records import (
     note_use,
 )
 from coord.core.tasks.records import serial_of_rank
-from coord.core.tasks.retention import arm_line, drop_first_stone, forget_first
+from coord.core.tasks.retention import arm_line, drop_extended_keys, drop_first_stone, forget_first
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
 
@@ -419,6 +419,7 @@ def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected 
         return QueueDeleted(deleted, kept_tasks(queue), ctx.revision)
     deleted += _forget_ended(ctx, tables, queue, command.limit - deleted)
     deleted += _forget_completed(ctx, tables, queue, command.limit - deleted)
+    deleted += drop_extended_keys(ctx, tables, queue, command.limit - deleted)
     remove_span(ctx, tables, span_of(name), command.limit - deleted)
     remaining = kept_tasks(queue) + queue.stones + queue.cached_results
     remaining += pass_keys(ctx, tables, name, command.limit)

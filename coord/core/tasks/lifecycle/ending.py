@@ -29,9 +29,11 @@ from coord.core.tasks.records import (
     task_id_of,
 )
 from coord.core.tasks.retention import (
+    extend_key,
     keep_completed,
     keep_for_flow,
     keep_for_parent,
+    key_outlasts,
 )
 from coord.core.tasks.states import (
     CANCELLED,
@@ -172,6 +174,16 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
         tables.family.visit_children(JobKind.RELEASE, serial)
         tables.mail.hooks.purged(serial)
     ctx.timers.disarm(TASK_TIMER, serial)
+
+
+def forget_but_key(ctx: Context, tables: TaskTables, task: Task) -> bool:
+    """Purge a task as `forget` does, but extend its key if that is to outlast it. Return whether
+    the key stays."""
+    stays = key_outlasts(ctx, tables, task)
+    forget(ctx, tables, task.serial)
+    if stays:
+        extend_key(tables, task)
+    return stays
 
 
 def cancel_dead(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:

@@ -3,8 +3,8 @@
 A submit is accepted or refused as a whole, before anything changes. It is refused if a queue or a
 namespace has used up its quota (QUOTA_EXCEEDED), if the cluster is full (LIMIT_EXCEEDED), or if an
 idempotency key belongs to a different task (IDEMPOTENCY_CONFLICT). No accepted task is purged early
-to make room, unless the policy of its queue allows it. Extended runs do not count: they are evicted
-afterwards (`coord.core.tasks.extensions`).
+to make room, unless the policy of its queue allows it. Extended runs and keys do not count: they
+are evicted afterwards (`coord.core.tasks.extensions`).
 
 Usage is counted for every namespace except the default one, which has the remainder. So a cluster
 without namespaces counts nothing twice."""
@@ -35,7 +35,7 @@ from coord.core.tasks.errors import (
 from coord.core.tasks.extensions import TASK_COUNT, namespace_scope, queue_scope
 from coord.core.tasks.legacy import spec_digest
 from coord.core.tasks.queues.records import NamespaceUse, Queue, RetentionPolicy
-from coord.core.tasks.retention import drop_early, expire_key_of_member
+from coord.core.tasks.retention import count_extended_keys, drop_early, expire_key_of_member
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
 
@@ -172,8 +172,10 @@ def _check_queue_room(
 ) -> Rejected | None:
     limit, total = ctx.limits.max_tasks, len(tables.tasks) + len(tables.tombstones)
     if may_be_beyond(total + tasks, limit):
-        total -= tables.extensions.pool(TASK_COUNT).tasks
-        own = 0 if queue is None else _counted(tables, queue).tasks + queue.stones
+        spare, own = tables.extensions.pool(TASK_COUNT), 0
+        total -= spare.tasks + len(spare.keys)
+        if queue is not None:
+            own = _counted(tables, queue).tasks + queue.stones - count_extended_keys(tables, queue)
         if beyond_share(own + tasks, total + tasks, limit) and not ctx.has_reserve("tasks", tasks):
             return share_exceeded("queue", own, "tasks", limit)
         tables.extensions.press(TASK_COUNT)

@@ -20,6 +20,7 @@ from coord.core.scheduling.policies import FIRST_COME, PLAIN, Order, Placement, 
 from coord.core.scheduling.tenants import BY_COUNT
 from coord.core.tasks.queues.completions import Completions
 from coord.core.tasks.queues.indexes import KeyedTasks, StartTimes
+from coord.core.tasks.states import COMPLETED
 
 MAX_RETRIES_PER_MINUTE: Final = 1_000_000
 
@@ -34,7 +35,7 @@ class RetentionPolicy(IntEnum):
 
 @dataclass(slots=True)
 class Tombstone:
-    """The idempotency key of a completed task that was purged."""
+    """The idempotency key of a task that was purged."""
 
     serial: int
     queue: Name
@@ -44,6 +45,9 @@ class Tombstone:
     ended_ms: int
     retention_ms: int  # as in the options of the task
     early: bool  # went before its time, by the policy of its queue
+    lasting: bool = False  # it is extended once its guaranteed period ends
+    extended: bool = False  # it is then in no line: see `coord.core.tasks.extensions`
+    state: int = int(COMPLETED)  # the `TaskState` in which the task ended
 
 
 class Retained:
@@ -257,7 +261,7 @@ def decode_namespace_quota(row: GivenRow) -> tuple[str, NamespaceQuota]:
 
 
 def encode_tombstone(_: int, t: Tombstone) -> Row:
-    return (
+    row = (
         t.serial,
         name_row(t.queue),
         t.idempotency_key,
@@ -267,6 +271,7 @@ def encode_tombstone(_: int, t: Tombstone) -> Row:
         t.retention_ms,
         t.early,
     )
+    return (*row, t.lasting, t.extended, t.state) if t.lasting else row
 
 
 def decode_tombstone(row: GivenRow) -> tuple[int, Tombstone]:

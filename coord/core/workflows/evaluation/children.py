@@ -172,7 +172,8 @@ def _name_of(ctx: Context, tables: FlowTables, workflow: Workflow, place: int, u
         name = f"{name}/{unit}"
     elif iteration := tables.nodes[workflow.serial, place].iteration:
         name = f"{name}/{iteration}"
-    if len(name.encode()) > ctx.limits.max_name_bytes or holder_of_id(tables, namespace, name):
+    is_too_long = len(name.encode()) > ctx.limits.max_name_bytes
+    if is_too_long or holder_of_id(ctx, tables, namespace, name):
         return free_name(tables, namespace, f"w{workflow.serial}/{place}/{ctx.revision}")
     return (namespace, name)
 

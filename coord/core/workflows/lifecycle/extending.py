@@ -7,6 +7,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.levels import EXTENSIONS_LEVEL
 from coord.core.tasks.extensions import EXTENDED_MS, Extension
+from coord.core.tasks.retention import may_last
 from coord.core.workflows.lifecycle.transitions import arm
 from coord.core.workflows.state.records import TERMINAL, Undo, Workflow, WorkflowState
 from coord.core.workflows.state.tables import FlowTables, find_workflow
@@ -15,10 +16,13 @@ DEFAULT_RETENTION_MS: Final = 86_400_000
 _FAILED: Final = frozenset({WorkflowState.FAILED, WorkflowState.TIMED_OUT})
 
 
+def _has_default_retention(workflow: Workflow) -> bool:
+    return workflow.retention_ms == DEFAULT_RETENTION_MS and not workflow.retention_given
+
+
 def extend_workflow(ctx: Context, tables: FlowTables, workflow: Workflow) -> bool:
     """Keep an expired workflow if a resume may need it. Return whether it stays."""
-    is_default = workflow.retention_ms == DEFAULT_RETENTION_MS and not workflow.retention_given
-    if ctx.level < EXTENSIONS_LEVEL or not is_default:
+    if ctx.level < EXTENSIONS_LEVEL or not _has_default_retention(workflow):
         return False
     until_ms = _needed_until_ms(ctx, tables, workflow)
     if until_ms <= ctx.now_ms:
@@ -58,11 +62,23 @@ def end_extension(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     tables.tasks.extensions.retried(workflow.serial, ctx.now_ms)
 
 
-def holder_of_id(tables: FlowTables, namespace: str, workflow_id: str) -> Workflow | None:
-    """Return the workflow that reserves an id. An id is an idempotency key, so an extension does
-    not prolong it: a new workflow may take it, which evicts the old one."""
+def has_lasting_id(ctx: Context, tables: FlowTables, workflow: Workflow) -> bool:
+    """Return whether a workflow reserves its id for as long as it is kept, because it has failed
+    and may be resumed. The id of a node's child is not a user's."""
+    if workflow.state not in _FAILED or workflow.parent[0]:
+        return False
+    return _has_default_retention(workflow) and may_last(ctx, tables.tasks, workflow.serial)
+
+
+def holder_of_id(
+    ctx: Context, tables: FlowTables, namespace: str, workflow_id: str
+) -> Workflow | None:
+    """Return the workflow that reserves an id. An extension prolongs only a lasting id. A new
+    workflow may take any other, which evicts the old one."""
     workflow, extensions = find_workflow(tables, namespace, workflow_id), tables.tasks.extensions
     if workflow is None or workflow.undo_state == Undo.POSSIBLE:
+        return workflow
+    if has_lasting_id(ctx, tables, workflow):
         return workflow
     if workflow.kept:
         return None if extensions.root_of(workflow.serial) else workflow

@@ -15,10 +15,11 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.values import Value
 from coord.core.scheduling.needs import Strategy
 from coord.core.tasks.extensions import ID_REUSED, WORKFLOW_COUNT
-from coord.core.tasks.lifecycle.ending import forget
+from coord.core.tasks.lifecycle.ending import forget, forget_but_key
+from coord.core.tasks.retention import has_lasting_key
 from coord.core.workflows.data.reading import end_waits_of, is_awaited
 from coord.core.workflows.definitions.model import digests_of
-from coord.core.workflows.lifecycle.extending import DEFAULT_RETENTION_MS
+from coord.core.workflows.lifecycle.extending import DEFAULT_RETENTION_MS, has_lasting_id
 from coord.core.workflows.lifecycle.guards import is_prepaid, nested_tasks
 from coord.core.workflows.lifecycle.keys import RunKeys, is_queued, join_line, leave_line, line_of
 from coord.core.workflows.lifecycle.purged_budgets import plan_sweep
@@ -213,16 +214,22 @@ def release_key(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
 
 def evict(ctx: Context, tables: FlowTables, serial: int, reason: str) -> bool:
     """Purge an extended task or workflow early. Return False if that is already in progress."""
-    if serial in tables.tasks.tasks:
-        forget(ctx, tables.tasks, serial)
+    if (task := tables.tasks.tasks.get(serial)) is not None:
+        frees_key = has_lasting_key(ctx, tables.tasks, task)
+        if forget_but_key(ctx, tables.tasks, task):
+            frees_key = False
     elif tables.workflows[serial].retention_ms:
         workflow = tables.workflows.edit(serial)
+        is_named = workflow.name[1] != f"w{serial}"
+        frees_key = is_named and has_lasting_id(ctx, tables, workflow)
         workflow.kept = False
         begin_purge(ctx, tables, workflow)
         arm(ctx, workflow)
     else:
         return False
     tables.tasks.extensions.count_eviction(reason)
+    if frees_key:
+        tables.tasks.extensions.count_key_eviction(reason)
     return True
 
 

@@ -45,6 +45,7 @@ from coord.core.workflows.errors import (
     workflow_conflict,
 )
 from coord.core.workflows.evaluation.rerun import has_succeeded, places_to_reopen
+from coord.core.workflows.lifecycle.extending import has_lasting_id
 from coord.core.workflows.lifecycle.guards import guards_of, promise_tasks, tasks_over
 from coord.core.workflows.lifecycle.instances import (
     Start,
@@ -197,7 +198,11 @@ def _validate(command: ForkWorkflow, level: int) -> Rejected | None:
 def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected | WorkflowStarted:
     """Start a fork. The same fork again under the same id returns the first one."""
     known = find_workflow(tables, ctx.namespace, command.new_id) if command.new_id else None
-    if known is not None and (not known.extended_until_ms or command.new_id == command.id):
+    if known is not None and (
+        not known.extended_until_ms
+        or has_lasting_id(ctx, tables, known)
+        or command.new_id == command.id
+    ):
         return _known(known, command)
     source = workflow_here(ctx, tables, command.id)
     if isinstance(source, Rejected):

@@ -146,7 +146,7 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     if isinstance(origin, Rejected):
         return origin
     stored = definition_here(ctx, tables, command.definition)
-    known = holder_of_id(tables, ctx.namespace, command.id) if command.id else None
+    known = holder_of_id(ctx, tables, ctx.namespace, command.id) if command.id else None
     if known is not None:
         repeated = _known(ctx, tables, known, stored, command)
         if not isinstance(repeated, Rejected):
@@ -240,7 +240,7 @@ def _version_of_start(
 
 def _continues(state: State, namespace: str, command: StartWorkflow) -> bool:
     """Return whether a running task starts a child, or the workflow exists already."""
-    known = holder_of_id(flow_tables(state), namespace, command.id)
+    known = holder_of_id(state.ctx, flow_tables(state), namespace, command.id)
     return command.parent is not None or known is not None
 
 
