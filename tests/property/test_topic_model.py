@@ -14,12 +14,12 @@ from coord.core.base.values import same_content
 from coord.core.batch import Batch, Request
 from coord.core.invariants import check_state
 from coord.core.machine import Machine
-from coord.core.topics import delivery, publishing, queries, retention
+from coord.core.topics import delivery, queries, retention
 from coord.core.topics.commands import DeleteTopic, Publish, PutTopic
 from coord.core.topics.consuming import Acknowledge, Fetch, RedriveMessages, Subscribe, Unsubscribe
 from coord.core.topics.delivery import Ack
 from coord.core.topics.records import NewMessage
-from coord.core.topics.state import topic_tables
+from coord.core.topics.state import TopicTables, topic_tables
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 from tests.support.effort import seeds
@@ -232,7 +232,7 @@ def test_the_core_agrees_with_the_model(seed: int) -> None:
 
 _start = delivery.start
 BUGS = {
-    "ids are forgotten": (publishing, "_known", lambda *_: None),
+    "ids are forgotten": (TopicTables, "known_id", lambda *_: None),
     "keys are ignored": (delivery, "start", lambda t, s, offset, key: _start(t, s, offset, "")),
     "backoff does not grow": (delivery, "backoff_ms", lambda settings, _: settings.backoff_ms),
     "old tokens count": (delivery, "is_stale", lambda *_: False),

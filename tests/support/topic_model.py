@@ -98,7 +98,9 @@ class Topic:
     active_ms: int
     last_offset: int = 0
     log: list[Stored] = field(default_factory=list)
-    ids: dict[str, tuple[Stored, int]] = field(default_factory=dict)  # with the end of the window
+    # With the end of the window, and of its extension.
+    ids: dict[str, tuple[Stored, int, int]] = field(default_factory=dict)
+    extends_ids: bool = True
     subscriptions: dict[str, Subscription] = field(default_factory=dict)
 
     def after(self, offset: int) -> list[Stored]:
@@ -172,6 +174,7 @@ class Model:
     def put(self, settings: Mapping[str, Any]) -> tuple[bool]:
         created, self.topic = self.topic is None, self._topic_or_new()
         self.topic.settings.update(settings)
+        self.topic.extends_ids &= "dedupe_ms" not in settings
         self.topic.active_ms = self.now_ms
         return (created,)
 
@@ -186,7 +189,8 @@ class Model:
         for position, new in enumerate(messages):
             if new.must_exist and self.topic is None:
                 raise Refused("TOPIC_NOT_FOUND")
-            original, until_ms = ids.get(new.message_id, (None, 0))
+            original, sure_ms, extended_ms = ids.get(new.message_id, (None, 0, 0))
+            until_ms = extended_ms if topic.extends_ids else sure_ms
             if original is not None and until_ms > now_ms:
                 if (original.value, original.key) != (new.value, new.key):
                     raise Refused("IDEMPOTENCY_CONFLICT")
@@ -202,7 +206,11 @@ class Model:
             if topic.settings["reject_when_full"] and topic.exceeds_limits(log):
                 raise Refused("TOPIC_FULL")
             if new.message_id:
-                ids[new.message_id] = (log[-1], now_ms + topic.settings["dedupe_ms"])
+                ids[new.message_id] = (
+                    log[-1],
+                    now_ms + topic.settings["dedupe_ms"],
+                    now_ms + DAY_MS,
+                )
             offsets.append(last)
         if last > topic.last_offset:
             topic.active_ms = now_ms

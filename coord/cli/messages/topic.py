@@ -81,7 +81,10 @@ async def create(
         _switch("drop-acknowledged", "Remove messages that every subscription has finished."),
     ] = None,
     dedupe_ms: Annotated[
-        int | None, _setting("--dedupe-ms", "How long message IDs are remembered.", "10 minutes")
+        int | None,
+        _setting(
+            "--dedupe-ms", "How long message IDs are remembered.", "a day while there is room"
+        ),
     ] = None,
     expire_after_ms: Annotated[
         int | None,

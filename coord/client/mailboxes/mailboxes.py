@@ -85,7 +85,7 @@ class Mailboxes(ReportsUnkeyed):
         timeout_ms: Duration | None = None,
     ) -> Published:
         """Store a message, which starts the mailbox's agent if it has one that is not running. A
-        `message_id` that the mailbox has seen in the last ten minutes is not stored again. Fails
+        `message_id` that the mailbox remembers, normally for a day, is not stored again. Fails
         with TOPIC_FULL if the mailbox is full."""
         if self._on_unkeyed is not None and not message_id:
             self._on_unkeyed("mailboxes.send")
@@ -163,7 +163,8 @@ class Mailboxes(ReportsUnkeyed):
         """Send a message, and return the first reply to it. Raises DeadlineError if there is none
         within `wait_ms`; the message stays in the mailbox until it is received. Raises
         TaskFailedError if the task that received it dies or is cancelled first. A repeat with the
-        same `message_id` within ten minutes gets the outcome of the first request."""
+        same `message_id` within ten minutes gets the outcome of the first request. While the
+        mailbox remembers the ID, a later one is not sent either, and raises DeadlineError."""
         if self._on_unkeyed is not None and not message_id:
             self._on_unkeyed("mailboxes.request")
         within_ms = to_ms(wait_ms)

@@ -14,31 +14,20 @@ from coord.core.base.levels import EXTENSIONS_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
-from coord.core.base.table import Table
 from coord.core.base.timers import Timers
-from coord.core.children.state import ChildTables
 from coord.core.domain import Chore, CommandSpec, Domain, Follow, Retention
 from coord.core.extensions.eviction import expire_keys, has_work, used_bytes, work
 from coord.core.extensions.members import scan
+from coord.core.extensions.state import ExtensionTables
 from coord.core.state import State
 from coord.core.tasks.extensions import DISK, KEYS_TIMER, MEMORY, Extensions
 from coord.core.tasks.retention import extension_of
 from coord.core.tasks.transitions import arm
+from coord.core.topics.state import extension_of_id
 from coord.core.workflows.lifecycle import transitions as workflows
 from coord.core.workflows.state.records import TERMINAL
 
 _MAX_BYTES: Final = 1 << 62
-
-
-class ExtensionTables(ChildTables):
-    """The extensions, and the tasks and workflows that have them."""
-
-    __slots__ = ()
-
-    def tables(self) -> list[Table[Any, Any]]:
-        """Return the tables with rows."""
-        extensions = self.tasks.extensions
-        return [extensions.rows, extensions.pressure, extensions.evictions]
 
 
 @dataclass(slots=True)
@@ -73,7 +62,7 @@ EVICT_RUNS: Final = CommandSpec(
 
 
 def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> ExtensionTables:
-    return ExtensionTables(parts["workflows"])
+    return ExtensionTables(parts["workflows"], parts["topics"])
 
 
 def _rebuild(ctx: Context, tables: ExtensionTables) -> None:
@@ -108,6 +97,9 @@ def _check(state: State) -> None:
     for stone in state.tombstones.values():
         if stone.extended:
             expected.add_key(*extension_of(stone))
+    for key, known in tables.topics.known_ids.items():
+        if known.extended:
+            expected.add_key(*extension_of_id(key, known))
     invariant(_derived(extensions) == _derived(expected), "indexes of extensions")
     marked = {task.serial for task in state.tasks.values() if task.extended}
     marked |= {one.serial for one in tables.flows.workflows.values() if one.extended_until_ms}

@@ -10,8 +10,8 @@ from typing import Final
 
 from coord.core.base.bounds import may_be_beyond
 from coord.core.base.context import Context
-from coord.core.children.state import ChildTables
 from coord.core.extensions.members import settle_orphan
+from coord.core.extensions.state import ExtensionTables
 from coord.core.journal.state import remove_left_journals, tables_size
 from coord.core.tasks.extensions import (
     DISK,
@@ -25,20 +25,22 @@ from coord.core.tasks.extensions import (
 )
 from coord.core.tasks.queues.quota import kept_tasks, taken_by
 from coord.core.tasks.retention import drop_extended_stone
+from coord.core.topics.lifecycle import forget_id
+from coord.core.topics.records import MESSAGE_ID_BYTES
 from coord.core.workflows.evaluation import engine
 from coord.core.workflows.lifecycle.instances import evict
 
 _KEYS_A_STEP: Final = 4
 
 
-def has_work(tables: ChildTables) -> bool:
+def has_work(tables: ExtensionTables) -> bool:
     extensions = tables.tasks.extensions
     return extensions.pressure.size > 0 or (
         extensions.rows.size > 0 and len(extensions.orphaned) > 0
     )
 
 
-def work(ctx: Context, tables: ChildTables, max_steps: int) -> int:
+def work(ctx: Context, tables: ExtensionTables, max_steps: int) -> int:
     """Evict until no scope is under pressure, and return the number of steps."""
     extensions = tables.tasks.extensions
     left = _clean_up(ctx, tables, max_steps)
@@ -59,7 +61,7 @@ def work(ctx: Context, tables: ChildTables, max_steps: int) -> int:
     return max_steps - max(0, left)
 
 
-def _evict_keys(ctx: Context, tables: ChildTables, scope: Scope) -> bool:
+def _evict_keys(ctx: Context, tables: ExtensionTables, scope: Scope) -> bool:
     """Evict a few keys if that helps, and return whether it did."""
     extensions = tables.tasks.extensions
     keys = extensions.pool(scope).keys
@@ -73,7 +75,7 @@ def _evict_keys(ctx: Context, tables: ChildTables, scope: Scope) -> bool:
     return True
 
 
-def expire_keys(ctx: Context, tables: ChildTables, at_most: int) -> int:
+def expire_keys(ctx: Context, tables: ExtensionTables, at_most: int) -> int:
     """Purge the keys whose extensions have ended, and return their number."""
     keys, done = tables.tasks.extensions.pool(MEMORY).keys, 0
     while done < at_most and len(keys) and keys.first().until_ms <= ctx.now_ms:
@@ -82,11 +84,14 @@ def expire_keys(ctx: Context, tables: ChildTables, at_most: int) -> int:
     return done
 
 
-def _drop_key(ctx: Context, tables: ChildTables, key: ExtendedKey) -> None:
-    drop_extended_stone(tables.tasks, key.serial)
+def _drop_key(ctx: Context, tables: ExtensionTables, key: ExtendedKey) -> None:
+    if key.message_id:
+        forget_id(ctx, tables.topics, (key.serial, key.message_id))
+    else:
+        drop_extended_stone(tables.tasks, key.serial)
 
 
-def _clean_up(ctx: Context, tables: ChildTables, left: int) -> int:
+def _clean_up(ctx: Context, tables: ExtensionTables, left: int) -> int:
     """Free what purged runs have left behind, so that no further run is evicted for it. Return the
     steps that remain; if any do, everything is freed."""
     tasks = tables.tasks
@@ -109,7 +114,7 @@ def _clean_up(ctx: Context, tables: ChildTables, left: int) -> int:
 
 
 def _is_over_quota(
-    ctx: Context, tables: ChildTables, scope: Scope, *, by_keys: bool = False
+    ctx: Context, tables: ExtensionTables, scope: Scope, *, by_keys: bool = False
 ) -> bool:
     """With `by_keys`, ignore the task quotas of queues and namespaces, which count no keys."""
     tasks = tables.tasks
@@ -129,12 +134,14 @@ def _is_over_quota(
     return used_bytes(ctx, tables, scope) > tasks.extensions.pressure[scope]
 
 
-def used_bytes(ctx: Context, tables: ChildTables, scope: Scope) -> int:
+def used_bytes(ctx: Context, tables: ExtensionTables, scope: Scope) -> int:
     """Return a number that falls by the bytes of memory or disk that an eviction frees."""
     if scope == DISK:
         return ctx.refs.size
     tasks = tables.tasks
     journals = tables_size(tables.flows.journals)
     runs = tasks.tasks_size + journals + tables.flows.size + tasks.extensions.size
-    others = tasks.blobs.size + tasks.boards.size
+    pool = tasks.extensions.pool
+    message_ids = len(pool(MEMORY).keys) - len(pool(TASK_COUNT).keys)
+    others = tasks.blobs.size + tasks.boards.size + message_ids * MESSAGE_ID_BYTES
     return runs + others - ctx.refs.saved_bytes

@@ -72,8 +72,7 @@ class Hooks:
         topic = topics.topics.get(ctx.name(name))
         if topic is None:
             return topic_not_found(name)
-        known = topics.known_ids.get((topic.id, message_id))
-        if known is not None and known.expires_at_ms > ctx.now_ms:
+        if topics.known_id(topic, message_id, ctx.now_ms) is not None:
             return id_conflict(name, message_id)
         if not topic.settings.dedupe_ms or topic.settings.reject_when_full:
             why = "a topic for receipts needs dedupe_ms, and cannot have reject_when_full"

@@ -190,8 +190,8 @@ def _store_request(
     """Store a checked request. A repeat of its message ID gets the ID of the first request."""
     topics, name = tables.topics, ctx.name(message.topic)
     topic = topics.topics.get(name)
-    first = None if topic is None else topics.known_ids.get((topic.id, message.message_id))
-    if first is not None and first.expires_at_ms > ctx.now_ms:
+    first = None if topic is None else topics.known_id(topic, message.message_id, ctx.now_ms)
+    if first is not None:
         if not first.request:
             return id_conflict(message.topic, message.message_id)
         store_messages(ctx, tables, [message])  # only ends the upload of a large value

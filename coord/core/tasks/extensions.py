@@ -5,8 +5,8 @@ period ends. It gets an *extension* instead, as do its *members*, the runs kept 
 Extended runs use spare capacity: quotas admit work as if they were gone, and record the *pressure*
 that has them evicted.
 
-The idempotency key of a purged task is extended in the same way, until a day after the task's end.
-Such a key has no row here, because its tombstone records the extension.
+The idempotency key of a purged task is extended in the same way, until a day after the task's end,
+and so is a message ID. Such a key has no row here, because its own row records the extension.
 
 The methods here change only these tables, so they can be called in the middle of a transition.
 `coord.core.extensions` finds the members and evicts."""
@@ -75,7 +75,8 @@ class ExtendedKey(NamedTuple):
     """An idempotency key past its guaranteed period. Keys expire and are evicted in this order."""
 
     until_ms: int
-    serial: int  # of its tombstone
+    serial: int  # of its tombstone, or of its topic
+    message_id: str = ""
 
 
 class Pool:

@@ -10,6 +10,7 @@ from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_items, check_range, validate_name
 from coord.core.base.context import Context
+from coord.core.base.levels import LASTING_KEYS_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.domain import CommandSpec, always
@@ -108,17 +109,21 @@ def _validate_put(command: PutTopic, level: int) -> Rejected | None:
 
 def _put(ctx: Context, tables: TopicTables, command: PutTopic) -> Rejected | Created:
     name = ctx.name(command.topic)
+    gives_dedupe = "dedupe_ms" in command.settings and ctx.level >= LASTING_KEYS_LEVEL
     if name not in tables.topics:
         refused = check_new_topic(ctx, tables)
         if refused is not None:
             return refused
-        create_topic(ctx, tables, name, changed(topic_defaults(command.topic), command.settings))
+        initial = changed(topic_defaults(command.topic), command.settings)
+        create_topic(ctx, tables, name, initial).has_given_dedupe = gives_dedupe
         return Created(True)
     topic = tables.topics.edit(name)
     settings: TopicSettings = changed(topic.settings, command.settings)
     ctx.next_revision()
-    if settings != topic.settings and ctx.rules is not None:
+    is_changed = settings != topic.settings or (gives_dedupe and topic.extends_ids)
+    if is_changed and ctx.rules is not None:
         ctx.rules.record_managing(command)
+    topic.has_given_dedupe |= gives_dedupe
     topic.settings, topic.active_ms = tables.shared(settings), ctx.now_ms
     enforce(ctx, tables, topic)
     return Created(False)

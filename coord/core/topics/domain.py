@@ -35,7 +35,7 @@ TOPICS: Final = Domain(
     due={
         TOPIC_TIMER: lifecycle.topic_due,
         PENDING_TIMER: pending_due,
-        MESSAGE_ID_TIMER: lifecycle.forget_id,
+        MESSAGE_ID_TIMER: lifecycle.id_due,
     },
     sentences=SENTENCES,
     replies={

@@ -114,7 +114,9 @@ def _check_timers(state: State, tables: TopicTables) -> None:
         due_ms = timers.deadline_of(PENDING_TIMER, key) or 0
         invariant(due_ms == pending.due_ms, "timer of a pending message", key)
     for id_key, known in tables.known_ids.items():
-        is_armed = timers.deadline_of(MESSAGE_ID_TIMER, id_key) == known.expires_at_ms
+        is_armed = timers.deadline_of(MESSAGE_ID_TIMER, id_key) == (
+            None if known.extended else known.expires_at_ms
+        )
         invariant(is_armed, "timer of a message ID", id_key)
 
 

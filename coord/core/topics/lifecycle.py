@@ -26,7 +26,7 @@ from coord.core.topics.records import (
     TopicSettings,
 )
 from coord.core.topics.retention import enforce, topic_expires_ms
-from coord.core.topics.state import TopicTables
+from coord.core.topics.state import TopicTables, extension_of_id
 
 _ROWS_A_STEP: Final = 4  # a step is one unit of a batch's expiry budget
 
@@ -136,10 +136,23 @@ def topic_due(ctx: Context, tables: TopicTables, name: Name) -> None:
     ctx.expiries_left = max(0, ctx.expiries_left - rows // _ROWS_A_STEP)
 
 
+def id_due(ctx: Context, tables: TopicTables, key: tuple[int, str]) -> None:
+    """Extend or purge a message ID whose guaranteed period has ended."""
+    known = tables.known_ids[key]
+    if known.until_ms <= ctx.now_ms:
+        forget_id(ctx, tables, key)
+        return
+    tables.known_ids.replace(key, known._replace(extended=True))
+    tables.tasks.extensions.add_key(*extension_of_id(key, known))
+
+
 def forget_id(ctx: Context, tables: TopicTables, key: tuple[int, str]) -> None:
     """End the deduplication window of a message ID."""
     ctx.timers.disarm(MESSAGE_ID_TIMER, key)
-    tables.account(tables.known_ids.remove(key).namespace, -MESSAGE_ID_BYTES)
+    known = tables.known_ids.remove(key)
+    tables.account(known.namespace, -MESSAGE_ID_BYTES)
+    if known.extended:
+        tables.tasks.extensions.remove_key(*extension_of_id(key, known))
 
 
 def has_garbage(tables: TopicTables) -> bool:

@@ -13,12 +13,13 @@ from coord.common.records import NamedTuple
 from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_range, too_large, validate_name
 from coord.core.base.context import Context
 from coord.core.base.digests import mix_bytes
-from coord.core.base.levels import RESERVED_HEADER_LEVEL
+from coord.core.base.levels import LASTING_KEYS_LEVEL, RESERVED_HEADER_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import labels_of
 from coord.core.base.values import size_of
 from coord.core.blobs.attaching import check_upload, find_upload, use_up
+from coord.core.tasks.extensions import EXTENDED_KEY_MS
 from coord.core.tasks.queues.quota import check_room
 from coord.core.topics import errors
 from coord.core.topics.lifecycle import check_new_topics, create_topic, forget_id
@@ -142,17 +143,12 @@ def _digest(message: NewMessage) -> int:
     return mix_bytes(crc32(message.key.encode()), message.value)
 
 
-def _known(ctx: Context, tables: TopicTables, topic: Topic, message_id: str) -> KnownId | None:
-    known = tables.known_ids.get((topic.id, message_id))
-    return known if known is not None and known.expires_at_ms > ctx.now_ms else None
-
-
 def _check_id(
     ctx: Context, tables: TopicTables, plan: _Plan, message: NewMessage
 ) -> Rejected | bool:
     """Return whether a message is a duplicate."""
     digest, message_id = _digest(message), message.message_id
-    known = None if plan.topic is None else _known(ctx, tables, plan.topic, message_id)
+    known = None if plan.topic is None else tables.known_id(plan.topic, message_id, ctx.now_ms)
     earlier = plan.digests.get(message_id) if known is None else known.digest
     if earlier is not None:
         return True if earlier == digest else errors.id_conflict(message.topic, message_id)
@@ -202,7 +198,8 @@ def publish(
             pointers[value] = None
             upload = find_upload(ctx, tables.tasks.blobs, value)
             content = upload if isinstance(upload, int) else 0  # only a duplicate may lack it
-        known = _known(ctx, tables, topic, message.message_id) if message.message_id else None
+        message_id = message.message_id
+        known = tables.known_id(topic, message_id, ctx.now_ms) if message_id else None
         if known is not None:
             duplicates.append(position)
             offsets.append(known.offset)
@@ -252,8 +249,11 @@ def _append(
     topic.active_ms = ctx.now_ms
     if new.message_id and topic.settings.dedupe_ms:
         key, expires_at_ms = (topic.id, new.message_id), ctx.now_ms + topic.settings.dedupe_ms
-        if key in tables.known_ids:  # expired, and its timer is overdue
+        if key in tables.known_ids:  # it no longer counts, but has not been purged yet
             forget_id(ctx, tables, key)
-        tables.known_ids.insert(key, KnownId(namespace, offset, _digest(new), expires_at_ms))
+        is_lasting = ctx.level >= LASTING_KEYS_LEVEL and topic.extends_ids
+        until_ms = ctx.now_ms + EXTENDED_KEY_MS if is_lasting else 0
+        known = KnownId(namespace, offset, _digest(new), expires_at_ms, until_ms=until_ms)
+        tables.known_ids.insert(key, known)
         tables.account(namespace, MESSAGE_ID_BYTES)
         ctx.timers.arm(MESSAGE_ID_TIMER, key, expires_at_ms)

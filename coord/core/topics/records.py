@@ -122,13 +122,17 @@ class Message(NamedTuple):
 
 class KnownId(NamedTuple):
     """A message ID within its deduplication window. `digest` covers the key and the value.
-    `request` is the ID of the request that a message to a mailbox has made, or 0."""
+    `request` is the ID of the request that a message to a mailbox has made, or 0. The ID is
+    guaranteed until `expires_at_ms`. With `until_ms`, it is then `extended` until that time (see
+    `coord.core.tasks.extensions`), and has no timer of its own."""
 
     namespace: str
     offset: int
     digest: int
     expires_at_ms: int
     request: int = 0
+    until_ms: int = 0
+    extended: bool = False
 
 
 class Topic:
@@ -141,6 +145,7 @@ class Topic:
         "created_wall_ms",
         "due_ms",
         "first_offset",
+        "has_given_dedupe",
         "id",
         "last_offset",
         "name",
@@ -159,11 +164,17 @@ class Topic:
         self.trimmed = 0
         self.active_ms = 0
         self.due_ms = 0
+        self.has_given_dedupe = False  # a request has set `dedupe_ms`, perhaps to its default
         # ---- derived
         self.first_offset = 0  # 0 without messages
         self.count = 0
         self.size = 0  # of the values
         self.subscriptions: tuple[Subscription, ...] = ()  # by name
+
+    @property
+    def extends_ids(self) -> bool:
+        """Whether message IDs outlast `dedupe_ms`, because nobody has chosen that period."""
+        return not self.has_given_dedupe and self.settings.dedupe_ms == DEFAULT_TOPIC.dedupe_ms
 
 
 class Progress:
@@ -252,11 +263,13 @@ def new_message_size(message: NewMessage) -> int:
 
 def topic_row(name: Name, one: Topic) -> Row:
     times = (one.created_wall_ms, one.active_ms, one.due_ms)
-    return (*name, one.id, one.last_offset, one.trimmed, *times, *one.settings)
+    row = (*name, one.id, one.last_offset, one.trimmed, *times, *one.settings)
+    return (*row, True) if one.has_given_dedupe else row
 
 
 def topic_in(row: GivenRow) -> tuple[Name, Topic]:
-    topic = Topic((row[0], row[1]), row[2], TopicSettings(*row[8:]), row[5])
+    topic = Topic((row[0], row[1]), row[2], TopicSettings(*row[8:15]), row[5])
+    topic.has_given_dedupe = len(row) > 15
     topic.last_offset, topic.trimmed = row[3], row[4]
     topic.active_ms, topic.due_ms = row[6], row[7]
     return topic.name, topic
@@ -298,7 +311,10 @@ def pending_in(row: GivenRow) -> tuple[tuple[int, int], Pending]:
 
 
 def known_id_row(key: tuple[int, str], known: KnownId) -> Row:
-    return (*key, *known) if known.request else (*key, *known[:-1])
+    if known.until_ms:
+        return (*key, *known)
+    row = (*key, known.namespace, known.offset, known.digest, known.expires_at_ms)
+    return (*row, known.request) if known.request else row
 
 
 def known_id_in(row: GivenRow) -> tuple[tuple[int, str], KnownId]:

@@ -11,6 +11,7 @@ from coord.core.base.names import Name
 from coord.core.base.table import Table
 from coord.core.cluster.hold import revision_after_restore
 from coord.core.state import State
+from coord.core.tasks.extensions import ExtendedKey, Scope, namespace_scope
 from coord.core.tasks.tables import TaskTables
 from coord.core.topics import records
 from coord.core.topics.records import (
@@ -104,6 +105,13 @@ class TopicTables:
         topic = self.topics.get(name)
         return None if topic is None else self.subscriptions.get((topic.id, subscription))
 
+    def known_id(self, topic: Topic, message_id: str, now_ms: int) -> KnownId | None:
+        """Return a message ID if the topic still deduplicates it."""
+        known = self.known_ids.get((topic.id, message_id))
+        if known is None or known.expires_at_ms > now_ms:
+            return known
+        return known if known.until_ms > now_ms and topic.extends_ids else None
+
     def edit(self, subscription: Subscription) -> None:
         """Allow changes to the stored fields of a subscription."""
         self.subscriptions.edit((subscription.topic.id, subscription.name))
@@ -175,6 +183,11 @@ class TopicTables:
             self.listener(topic)
 
 
+def extension_of_id(key: tuple[int, str], known: KnownId) -> tuple[ExtendedKey, tuple[Scope], int]:
+    """Return the arguments of `Extensions.add_key` for a message ID."""
+    return ExtendedKey(known.until_ms, *key), (namespace_scope(known.namespace),), MESSAGE_ID_BYTES
+
+
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> TopicTables:
     """Return empty tables."""
     return TopicTables(parts["tasks"])
@@ -209,7 +222,10 @@ def rebuild(ctx: Context, tables: TopicTables) -> None:
             owner.size += value_size(message)
     for key, known in tables.known_ids.items():
         tables.account(known.namespace, MESSAGE_ID_BYTES)
-        ctx.timers.arm(MESSAGE_ID_TIMER, key, known.expires_at_ms)
+        if known.extended:
+            tables.tasks.extensions.add_key(*extension_of_id(key, known))
+        else:
+            ctx.timers.arm(MESSAGE_ID_TIMER, key, known.expires_at_ms)
     subscriptions: dict[int, Subscription] = {}
     for (serial, _), one in tables.subscriptions.items():
         subscriptions[one.id] = one
