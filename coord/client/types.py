@@ -493,7 +493,7 @@ class QueueInfo:
     evictable_tasks: int = 0
     """The part of `kept` that belongs to old failed runs, which quotas do not count."""
     evictable_bytes: int = 0
-    """The same part of `size_bytes`."""
+    """The part of `size_bytes` that belongs to old failed runs and idempotency keys."""
     events_topic: str = ""
     """The topic to which the queue publishes its events, if any."""
     events_dropped_total: int = 0

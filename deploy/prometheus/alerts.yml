@@ -190,6 +190,14 @@ groups:
           summary: "The number of {{ $labels.kind }} is at {{ $value | humanizePercentage }} of its limit."
           runbook: docs/operations/alerts.md#coordobjectlimitnear
 
+      - alert: CoordIdempotencyKeysEvicted
+        expr: max by (job, reason) (increase(coord_idempotency_keys_evicted_total[1h])) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Idempotency keys were evicted ({{ $labels.reason }}), so a late retry can run twice."
+          runbook: docs/operations/alerts.md#coordidempotencykeysevicted
+
       - alert: CoordQuotaExceeded
         expr: |
           max by (job, resource) (

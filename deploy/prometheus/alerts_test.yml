@@ -197,6 +197,16 @@ tests:
         eval_time: 13m
         exp_samples: [{labels: '{alertname="CoordObjectLimitNear"}', value: 1}]
 
+  - name: CoordIdempotencyKeysEvicted fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_idempotency_keys_evicted_total{job="c", instance="n1", reason="memory"}', values: 0x3 50x10}
+      - {series: 'coord_idempotency_keys_evicted_total{job="c", instance="n1", reason="queue"}', values: 7x14}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="CoordIdempotencyKeysEvicted"}', value: 1}]
+
   - name: CoordQuotaExceeded fires
     interval: 1m
     input_series:

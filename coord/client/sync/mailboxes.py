@@ -41,8 +41,8 @@ class Mailboxes:
         timeout_ms: Duration | None = None,
     ) -> Published:
         """Store a message, which starts the mailbox's agent if it has one that is not running. A
-        `message_id` that the mailbox has seen in the last ten minutes is not stored again. Fails
-        with TOPIC_FULL if the mailbox is full."""
+        `message_id` that the mailbox remembers, normally for a day, is not stored again. Fails with
+        TOPIC_FULL if the mailbox is full."""
         return self._loop.run(
             self._inner.send(
                 mailbox, value, message_id=message_id, sender=sender, timeout_ms=timeout_ms
@@ -89,7 +89,8 @@ class Mailboxes:
         """Send a message, and return the first reply to it. Raises DeadlineError if there is none
         within `wait_ms`; the message stays in the mailbox until it is received. Raises
         TaskFailedError if the task that received it dies or is cancelled first. A repeat with the
-        same `message_id` within ten minutes gets the outcome of the first request."""
+        same `message_id` within ten minutes gets the outcome of the first request. While the
+        mailbox remembers the ID, a later one is not sent either, and raises DeadlineError."""
         return self._loop.run(
             self._inner.request(
                 mailbox,

@@ -120,7 +120,7 @@ def settle_orphan(ctx: Context, tables: ChildTables) -> None:
         key_stays = key_outlasts(ctx, tasks, task)
         forget_completed(ctx, tasks, tasks.queues.edit(task.queue), task)
         if key_stays:
-            extend_key(tasks, task)
+            extend_key(ctx, tasks, task)
     else:
         expire_task(ctx, tasks, serial)
 

@@ -23,6 +23,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from coord.core.base.bounds import may_be_beyond
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.levels import EXTENSIONS_LEVEL, FORK_LEVEL, LASTING_KEYS_LEVEL
@@ -99,18 +100,20 @@ def key_outlasts(ctx: Context, tables: TaskTables, task: Task) -> bool:
     return task.since_ms + EXTENDED_KEY_MS > ctx.now_ms and has_lasting_key(ctx, tables, task)
 
 
-def extend_key(tables: TaskTables, task: Task) -> None:
+def extend_key(ctx: Context, tables: TaskTables, task: Task) -> None:
     """Give an extended tombstone to a task that has just been purged together with its key."""
     queue = tables.queues.edit(task.queue)
     stone = _add_stone(tables, queue, task, early=False, lasting=True)
     queue.known_keys.put(stone.idempotency_key, stone.serial)
-    _extend_stone(tables, stone.serial)
+    _extend_stone(ctx, tables, stone.serial)
 
 
-def _extend_stone(tables: TaskTables, serial: int) -> None:
+def _extend_stone(ctx: Context, tables: TaskTables, serial: int) -> None:
     stone = tables.tombstones.edit(serial)
     stone.extended = True
     tables.extensions.add_key(*extension_of(stone))
+    if may_be_beyond(len(tables.tasks) + len(tables.tombstones), ctx.limits.max_tasks):
+        tables.extensions.press(TASK_COUNT)  # it may take up a user's reserve
 
 
 def extension_of(stone: Tombstone) -> tuple[ExtendedKey, tuple[Scope, ...], int]:
@@ -295,7 +298,7 @@ def _forget_due_of(
         if stone_ends_ms(stone) > now_ms:
             break
         if stone.lasting:
-            _extend_stone(tables, line.stones.popleft())
+            _extend_stone(ctx, tables, line.stones.popleft())
         else:
             drop_first_stone(tables, queue, line)
         done += 1

@@ -182,7 +182,7 @@ def forget_but_key(ctx: Context, tables: TaskTables, task: Task) -> bool:
     stays = key_outlasts(ctx, tables, task)
     forget(ctx, tables, task.serial)
     if stays:
-        extend_key(tables, task)
+        extend_key(ctx, tables, task)
     return stays
 
 

@@ -11,7 +11,7 @@ _TESTS: Final = "tests/unit/core/test_idle_queues.py"
 
 _DEPENDENTS: Final = {
     "a-worker": "name in tasks.sessions.workers_by_queue",
-    "an-idempotency-key": "queue.stones",
+    "an-idempotency-key": "queue.stones > count_extended_keys(tasks, queue)",
     "a-cached-result": "queue.cached_results",
     "a-declaration": "name in tasks.declared.ranked",
     "an-event-route": "name in tasks.events.routes",
