@@ -37,11 +37,8 @@ def _task_not_found(values: Values) -> str:
             f"task {task_id!a} was not found: it never existed, or its retention period has expired"
         )
     if "state" in values:
-        ending = (
-            "was cancelled and purged"
-            if values["state"] == "CANCELLED"
-            else "failed and was evicted"
-        )
+        is_dead = values["state"] == "dead"
+        ending = "failed and was evicted" if is_dead else "was cancelled and purged"
         return f"task {task_id} {ending}; only its idempotency key is still stored"
     how = (
         f"the retention policy of queue {values['queue']!a} purged it early"

@@ -90,7 +90,7 @@ async def test_an_order_that_is_never_packed_fails(project, cluster, shop):
     assert shop.calls == {"reserve o1": 1}
 
 
-async def test_three_attempts_keep_finished_steps_and_an_id_lasts_an_hour(cluster, shop):
+async def test_three_attempts_keep_finished_steps_and_a_dead_tasks_id_lasts_14_days(cluster, shop):
     agent = Agent()
 
     @agent.task()
@@ -104,7 +104,7 @@ async def test_three_attempts_keep_finished_steps_and_an_id_lasts_an_hour(cluste
     with pytest.raises(TaskFailedError):
         await (await submit()).result()
     assert shop.calls == {"reserve o1": 1, "ship p1": 3}
-    await cluster.advance(minutes=59)
+    await cluster.advance(days=14, minutes=-1)
     assert (await submit()).existed
     await cluster.advance(minutes=2)
     assert not (await submit()).existed

@@ -165,7 +165,7 @@ async def test_a_failed_workflow_keeps_its_id(cluster: LocalCluster) -> None:
     await checkout.start("failing", id="kept")
     await checkout.start("failing briefly", id="brief")
     with pytest.raises(CoordError, match="kept"):
-        await cluster.client.workflows.fork("brief", new_id="kept")
+        await cluster.client.workflows.fork("brief", "pay", new_id="kept")
     await work_then_wait(cluster, hours=25)
     assert (paid.count("failing"), paid.count("failing briefly")) == (1, 2)
     await checkout.start("failing", id="kept")
@@ -206,7 +206,8 @@ async def test_a_task_quota_evicts_a_dead_task_but_its_key_holds_for_the_day(
     await wait(cluster, hours=2)
     await client.queues.configure("q", quota_tasks=1)
     await client.tasks.submit("q")
-    assert (await client.queues.get("q")).dead == 0
+    with pytest.raises(NotFoundError, match="failed and was evicted"):
+        await client.tasks.get(await client.tasks.find("q", "recent"))
     assert await known(client, ["old", "recent", "completed"]) == ["recent", "completed"]
     assert evictions(cluster) == {"queue": 1}
 
