@@ -20,7 +20,6 @@ for as long as its dead task, and at least for EXTENDED_KEY_MS after the end of 
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from coord.core.base.bounds import may_be_beyond
@@ -58,7 +57,7 @@ from coord.core.tasks.tables import TaskTables
 
 RESULT_MS: Final = 600_000
 KEY_MS: Final = 3_600_000
-_CHAT_KEY: Final = re.compile("chat/[0-9a-f]{64}")  # as all released chat endpoints form it
+_CHAT: Final = "chat/"
 
 
 def has_payload(tables: TaskTables, task: Task) -> bool:
@@ -90,9 +89,15 @@ def may_last(ctx: Context, tables: TaskTables, serial: int) -> bool:
 def has_lasting_key(ctx: Context, tables: TaskTables, task: Task) -> bool:
     """Return whether a task has a user's idempotency key, and the default retention."""
     key = task.idempotency_key
-    if not key or task.options.retention_ms or _CHAT_KEY.fullmatch(key):
+    if not key or task.options.retention_ms or _is_chat_key(key):
         return False
     return may_last(ctx, tables, task.serial)
+
+
+def _is_chat_key(key: str) -> bool:
+    """All released chat endpoints form the key of a turn from a prefix and a SHA-256 digest."""
+    digest = key[len(_CHAT) :]
+    return key.startswith(_CHAT) and len(digest) == 64 and not digest.strip("0123456789abcdef")
 
 
 def key_outlasts(ctx: Context, tables: TaskTables, task: Task) -> bool:

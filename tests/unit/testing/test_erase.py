@@ -152,6 +152,13 @@ async def test_without_a_history_unknown_records_are_reported(cluster: LocalClus
     assert any(line.startswith("1 idempotency key ") for line in report["not_reached"])
 
 
+async def test_a_key_past_its_first_hour_is_erased(cluster: LocalCluster) -> None:
+    await finish(cluster.client, labels=ANN, idempotency_key="k")
+    await cluster.advance(hours=2)
+    assert (await erase(cluster))["counts"]["idempotency_keys"] == 1
+    assert not cluster._server.backend.state.task_tables.extensions.pools
+
+
 async def test_a_running_parent_of_others_is_not_broken(cluster: LocalCluster) -> None:
     tasks = cluster.client.tasks
     await tasks.submit("batch", b"")
