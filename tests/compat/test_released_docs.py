@@ -34,6 +34,9 @@ TESTS = {
         "--ignore=tests/unit/docs/test_generated_pages.py",
         "--ignore=tests/unit/docs/test_links.py",
         "--deselect=tests/unit/docs/test_stored_data.py::test_every_table_is_listed_or_expires",
+        # This expects a dead task's key to expire after an hour, a break that the changelog lists.
+        "--deselect=tests/unit/docs/test_migrating_guide.py"
+        "::test_three_attempts_keep_finished_steps_and_an_id_lasts_an_hour",
         "tests/e2e/test_tour.py",
         "tests/integration/test_docs_examples.py",
         "tests/integration/test_docs_manual.py",
