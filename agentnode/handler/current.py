@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from contextvars import ContextVar
 from functools import partial
 from typing import Any
@@ -18,7 +17,6 @@ from coord.client.spared import in_spared_run
 current_handler: ContextVar[AsyncTaskContext | TaskContext | None] = ContextVar(
     "context", default=None
 )
-has_run_handlers = threading.Event()  # in this process
 
 
 def current_context() -> AsyncTaskContext | TaskContext | None:
@@ -38,8 +36,6 @@ def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
         None if context._run.has_legacy_journal else partial(_stop_for_doubt, context._run)
     )
     in_spared_run.set(context._run.is_spared)
-    if not has_run_handlers.is_set():
-        has_run_handlers.set()
 
 
 def _stop_for_doubt(run: Run, text: str) -> None:

@@ -37,7 +37,7 @@ class _Submit(Protocol[_T_co]):
     def __call__(self, *, parent: Parent | None) -> Awaitable[_T_co]: ...
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Attempt:
     run: Run
     ended: bool = False
@@ -50,9 +50,11 @@ class _Attempt:
     # Not `@contextmanager`, which fails on an exception that is a frozen dataclass.
     def __enter__(self) -> None:
         current_parent.set(self)
+        _in_process[self] = self.run
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self.ended = True  # for the background tasks that it leaves behind
+        del _in_process[self]
         runs_again = kind is not None and not issubclass(kind, TaskRestarting | PermanentError)
         if self.has_unkeyed_submit and runs_again:
             self.warn_of_duplicates()
@@ -82,6 +84,7 @@ class _Attempt:
 
 
 current_parent: ContextVar[_Attempt | None] = ContextVar("attempt", default=None)
+_in_process: Final[dict[_Attempt, Run]] = {}
 
 
 def as_parent(run: Run) -> AbstractContextManager[None]:
@@ -97,6 +100,11 @@ def _running() -> _Attempt | None:
 def in_handler() -> bool:
     """Return whether the caller is a part of a running handler."""
     return _running() is not None
+
+
+def running_handlers() -> list[Run]:
+    """Return the runs whose handlers are running in this process. Any thread may call this."""
+    return list(_in_process.values())
 
 
 def held_by_handler() -> HeldTask | None:

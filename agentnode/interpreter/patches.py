@@ -32,7 +32,6 @@ _Wrap = Callable[[Any], Any]
 _wrapped: Final[set[tuple[type, str, str]]] = set()
 _wrapping: Final = threading.Lock()
 _watched: Final = threading.local()
-_on_thread_start: Final[set[Callable[[threading.Thread], None]]] = set()
 
 
 def _wrap_once(kind: type, name: str, wrap: _Wrap) -> None:
@@ -175,13 +174,12 @@ def wrap_default_factory(kind: type, field: str, factory: object, wrapper: type)
 
 
 def watch_thread_starts(on_start: Callable[[threading.Thread], None]) -> None:
-    """Call a function before any thread starts. An audit hook would miss those of gevent."""
-    _on_thread_start.add(on_start)
+    """Call a function before any thread starts. A process can have one such function. An audit hook
+    would miss the threads of gevent."""
 
     def reporting(original: Callable[..., None]) -> Callable[..., None]:
         def start(self: threading.Thread) -> None:
-            for one in tuple(_on_thread_start):
-                one(self)
+            on_start(self)
             original(self)
 
         return start

@@ -12,7 +12,7 @@ from agentnode.base.lost_hooks import warn_of_lost_hooks
 from agentnode.base.spending import MAX_METERED_BUDGETS, metered_budgets
 from coord.integrations.model_calls.budgets import Budgets, check_budgets, prices_of
 from coord.integrations.model_calls.http import is_observable
-from coord.integrations.model_calls.threads import caller, watch_threads
+from coord.integrations.model_calls.threads import caller
 from coord.integrations.model_calls.watching import Role, Watch
 
 _Client = TypeVar("_Client")
@@ -27,7 +27,7 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
     `client` is a blocking or async client of `openai`, `anthropic` or `google-genai`. `budget`
     names the budget that the tokens are charged to, or maps several names to prices. A request
     waits while a budget is spent. It is refused if a budget does not exist, or if it comes from a
-    thread that a handler has started without its context.
+    thread without a handler's context while handlers are running.
 
     Each request counts, including the client's own retries. One that is rejected is not charged,
     and one that is interrupted is charged an estimate. A rate-limit error is also an `Overloaded`,
@@ -37,7 +37,6 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
     if len(metered_budgets) < MAX_METERED_BUDGETS:
         metered_budgets.update(budgets)
     warn_of_lost_hooks()  # a loss may be why a client is rejected below
-    watch_threads()
     given: Any = client
     if is_observable(getattr(given, "_client", None)) and hasattr(given, "with_options"):
         return _watch_requests(given.copy(), budget)
@@ -54,12 +53,12 @@ def metered(client: _Client, budget: Budgets = None) -> _Client:
 def _watched(function: Callable[..., Any], budget: Budgets) -> Callable[..., Any]:
     @functools.wraps(function)
     def blocking(*args: Any, **kwargs: Any) -> Any:
-        with Watch(caller(), Role.CLIENT, budget):
+        with Watch(caller(has_budget=bool(budget)), Role.CLIENT, budget):
             return function(*args, **kwargs)
 
     @functools.wraps(function)
     async def asynchronous(*args: Any, **kwargs: Any) -> Any:
-        with Watch(caller(), Role.CLIENT, budget):
+        with Watch(caller(has_budget=bool(budget)), Role.CLIENT, budget):
             return await function(*args, **kwargs)
 
     return asynchronous if inspect.iscoroutinefunction(inspect.unwrap(function)) else blocking

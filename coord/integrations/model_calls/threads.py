@@ -1,60 +1,47 @@
-"""Refuses a metered request from a thread that a handler has started without its context.
+"""Refuses a request with a budget from a thread that may work for a handler, but lacks its context.
 
-Such a request cannot be charged to the run that started the thread, because the thread of a pool
-goes on to work for other runs."""
+Nothing records who has started a thread, and the thread of a pool works for many runs. So while a
+handler is running, every such thread is suspected, except those that a handler cannot have used."""
 
 from __future__ import annotations
 
 import functools
 import threading
 from typing import Final
-from weakref import WeakKeyDictionary
 
 from agentnode import AsyncTaskContext, PermanentError, TaskContext, current_context
 from agentnode.base.logs import get_logger
-from agentnode.handler.current import has_run_handlers
-from agentnode.interpreter.patches import watch_thread_starts
+from agentnode.handler.parenthood import running_handlers
 
-_POOL_THREADS: Final = ("ThreadPoolExecutor", "asyncio_")  # the starts of their names
 _REMEDY: Final = (
     "In a handler, use asyncio.to_thread(f) or pool.submit(contextvars.copy_context().run, f)"
 )
-
-# The threads that handlers have started, also indirectly, and whether that handler's run is spared.
-_started: Final[WeakKeyDictionary[threading.Thread, bool]] = WeakKeyDictionary()
-
-
-def watch_threads() -> None:
-    """Note the threads that handlers start from now on."""
-    watch_thread_starts(_note_start)
+_ANYIO_THREAD: Final = (
+    "AnyIO worker thread"  # of FastAPI, for example; it gets its caller's context
+)
 
 
-def _note_start(thread: threading.Thread) -> None:
-    if (ctx := current_context()) is not None:
-        _started[thread] = ctx._run.is_spared
-    elif _started and (is_spared := _started.get(threading.current_thread())) is not None:
-        _started[thread] = is_spared
-
-
-def caller() -> AsyncTaskContext | TaskContext | None:
-    """Return the handler that makes a request, or None outside handlers. Raises PermanentError in
-    a thread that has lost its handler's context."""
-    if (ctx := current_context()) is not None or not has_run_handlers.is_set():
+def caller(*, has_budget: bool) -> AsyncTaskContext | TaskContext | None:
+    """Return the handler that makes a request, or None. Raises PermanentError if the request may
+    be a handler's, and its budget cannot be charged."""
+    if (ctx := current_context()) is not None or not (runs := running_handlers()):
         return ctx
     thread = threading.current_thread()
-    if _started.get(thread) is False:
+    if thread is threading.main_thread() or thread.name == _ANYIO_THREAD:
+        return None
+    if has_budget and not all(run.is_spared for run in runs):
         raise PermanentError(
-            "a metered client was called in a thread that a handler has started without its"
-            f" context, so the request could not be charged and was not sent. {_REMEDY}"
+            "a client with a budget was called in a thread without a handler's context, so the"
+            f" request could not be charged and was not sent. {_REMEDY}. For work that belongs to"
+            " no task, use the client that you passed to metered"
         )
-    if thread in _started or thread.name.startswith(_POOL_THREADS):
-        _warn_of_thread_pool()
+    _warn_of_thread()
     return None
 
 
 @functools.cache  # once in each process
-def _warn_of_thread_pool() -> None:
+def _warn_of_thread() -> None:
     get_logger("agentnode.task").warning(
-        "a metered client was called in a thread pool, where no task is known, so such calls are"
-        f" neither recorded nor charged. {_REMEDY}"
+        "a metered client was called in a thread pool or thread where no task is known, so such"
+        f" calls are neither recorded nor charged. {_REMEDY}"
     )

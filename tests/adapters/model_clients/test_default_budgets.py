@@ -20,12 +20,16 @@ from tests.support.old_rules import found_at
 pytestmark = pytest.mark.slow
 
 provider: Provider
+shared: ThreadPoolExecutor
 
 
 @pytest.fixture(autouse=True)
 def _provider():
-    global provider  # noqa: PLW0603 - a step's data leaves out global variables
+    global provider, shared  # noqa: PLW0603 - a step's data leaves out global variables
     provider = Provider()
+    with ThreadPoolExecutor(1, "shared") as shared:
+        shared.submit(int).result()
+        yield
 
 
 @pytest.fixture
@@ -139,11 +143,15 @@ def in_nested_pool() -> None:
         pool.submit(in_pool).result()
 
 
+def in_shared_pool() -> None:
+    shared.submit(ask_blocking).result()
+
+
 async def on_loop() -> None:
     ask_blocking()
 
 
-@pytest.mark.parametrize("step", [in_executor, in_pool, in_nested_pool, on_loop])
+@pytest.mark.parametrize("step", [in_executor, in_pool, in_nested_pool, in_shared_pool, on_loop])
 async def test_a_request_that_cannot_be_checked_is_not_sent(cluster, step):
     agent = Agent()
 

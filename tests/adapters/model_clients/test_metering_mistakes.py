@@ -150,9 +150,9 @@ async def test_the_model_attribute_of_a_wrapper_need_not_be_a_name() -> None:
     assert (seen.result, seen.calls) == (TEXT, [CALL])
 
 
-async def test_a_call_in_a_pool_that_no_handler_has_started_gets_a_warning() -> None:
-    ways = Provider().ways()
-    threads._warn_of_thread_pool.cache_clear()
+async def test_a_call_without_a_budget_in_a_pool_gets_a_warning() -> None:
+    ways = Provider().ways(budget=None)
+    threads._warn_of_thread.cache_clear()
 
     async def in_pool() -> None:
         for _ in range(2):
