@@ -51,16 +51,17 @@ _T = TypeVar("_T")
 class Concurrency:
     """A limit on how many tasks or workflows with the same key run concurrently. `strategy` decides
     what happens when that many are already unfinished. It is a `ConcurrencyStrategy` or its name;
-    "ordered", for example, runs them in submission order."""
+    "ordered", for example, runs them in submission order. With a limit of one and no strategy, a
+    task holds the key from its first start until it ends, also through waits and retries."""
 
     key: Key
     _: KW_ONLY
     limit: int = 1
-    strategy: ConcurrencyStrategy | str = ConcurrencyStrategy.QUEUE
+    strategy: ConcurrencyStrategy | str | None = None
 
     def __post_init__(self) -> None:
         _check_limit(self.limit)
-        strategy_of(self.strategy)
+        strategy_of(self.strategy or 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +105,8 @@ def resolved(options: FunctionOptions, task_name: str, arguments: Sequence[str])
         if "on_exhausted" in plain and found["on_exhausted"] is OnExhausted.DEAD:
             del found["on_exhausted"]
     if "concurrency" in plain:
+        if isinstance(plain["concurrency"], int):  # it limits only how many handlers run
+            plain.setdefault("concurrency_strategy", ConcurrencyStrategy.QUEUE)
         found |= _concurrency(plain.pop("concurrency"), task_name)
     if "debounce" in plain:
         found |= _debounce(_instance("debounce", plain.pop("debounce"), Debounce), found)
@@ -177,10 +180,11 @@ def _concurrency(value: object, task_name: str) -> dict[str, Any]:
         _check_limit(value)
         return {"concurrency_key": task_name, "concurrency_limit": value}
     rule = _instance("concurrency", value, Concurrency)
+    strategy = 0 if rule.strategy is None else rule.strategy or ConcurrencyStrategy.QUEUE
     return {
         "concurrency_key": _not_fixed(rule.key),
         "concurrency_limit": rule.limit,
-        "concurrency_strategy": strategy_of(rule.strategy),
+        "concurrency_strategy": strategy_of(strategy),
     }
 
 
@@ -201,6 +205,9 @@ def overridden(
 ) -> dict[str, Any]:
     """Return resolved options with the changes of `TaskFunction.options`."""
     changes = resolved(given, options["type"], arguments)
+    is_number = isinstance(given.get("concurrency"), int) and "concurrency_strategy" not in given
+    if is_number and options.get("concurrency_strategy"):
+        del changes["concurrency_strategy"]
     keeps_debounce = options.get("debounce_ms") and "debounce_ms" not in changes
     if (
         keeps_debounce
@@ -248,7 +255,7 @@ def _not_fixed(source: object) -> object:
 def _checked(name: str, value: object, arguments: Sequence[str]) -> object:
     if name in _KEYS and not isinstance(value, str):
         return checked_key(value, arguments)
-    if name == "concurrency_strategy" and isinstance(value, str):
+    if name == "concurrency_strategy" and isinstance(value, str | ConcurrencyStrategy):
         return strategy_of(value)
     if name == "delay_ms" and isinstance(value, _FROM_DATA):
         return checked_key(value, arguments)

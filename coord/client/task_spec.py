@@ -44,7 +44,7 @@ class TaskSpec:
     deadline_ms: int = 0  # target completion time, for queues with DEADLINE order
     weight: int = 0  # queues with COST order run the lowest weight + size / speed first
     size: int = 0  # see weight
-    concurrency_strategy: int | str = 0  # a ConcurrencyStrategy, or its name: "ordered"
+    concurrency_strategy: int | str = 0  # a ConcurrencyStrategy or its name; 0 means none
     affinity_key: str = ""  # tasks with the same key prefer the same worker
     affinity_wait_ms: int = 0  # how long to wait for that worker; 0 means 3000
     payload_form: int = field(default=0, compare=False)  # a PayloadForm

@@ -79,10 +79,10 @@ class PayloadForm(IntEnum):
 
 class ConcurrencyStrategy(IntEnum):
     """What happens when a task is submitted while its concurrency key already has as many
-    unfinished tasks as its limit allows."""
+    unfinished tasks as its limit allows. Only tasks of the same type cancel each other."""
 
     QUEUE = 0
-    """The new task waits."""
+    """The new task waits, but can overtake one that is waiting or backing off."""
     CANCEL_NEWEST = 1
     """The submission succeeds, but the new task is cancelled immediately."""
     CANCEL_OLDEST = 2

@@ -96,7 +96,7 @@ class Breaker(_message.Message):
     def __init__(self, failures_permille: _Optional[int] = ..., min_calls: _Optional[int] = ..., open_ms: _Optional[int] = ..., window_ms: _Optional[int] = ...) -> None: ...
 
 class Needs(_message.Message):
-    __slots__ = ("requirements", "resources", "limits", "concurrency_key", "concurrency_limit", "fairness_key", "concurrency_strategy", "affinity_key", "affinity_wait_ms")
+    __slots__ = ("requirements", "resources", "limits", "concurrency_key", "concurrency_limit", "fairness_key", "concurrency_strategy", "affinity_key", "affinity_wait_ms", "exclusive")
     class ResourcesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +120,7 @@ class Needs(_message.Message):
     CONCURRENCY_STRATEGY_FIELD_NUMBER: _ClassVar[int]
     AFFINITY_KEY_FIELD_NUMBER: _ClassVar[int]
     AFFINITY_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    EXCLUSIVE_FIELD_NUMBER: _ClassVar[int]
     requirements: _containers.RepeatedCompositeFieldContainer[Requirement]
     resources: _containers.ScalarMap[str, int]
     limits: _containers.ScalarMap[str, int]
@@ -129,7 +130,8 @@ class Needs(_message.Message):
     concurrency_strategy: ConcurrencyStrategy
     affinity_key: str
     affinity_wait_ms: int
-    def __init__(self, requirements: _Optional[_Iterable[_Union[Requirement, _Mapping]]] = ..., resources: _Optional[_Mapping[str, int]] = ..., limits: _Optional[_Mapping[str, int]] = ..., concurrency_key: _Optional[str] = ..., concurrency_limit: _Optional[int] = ..., fairness_key: _Optional[str] = ..., concurrency_strategy: _Optional[_Union[ConcurrencyStrategy, str]] = ..., affinity_key: _Optional[str] = ..., affinity_wait_ms: _Optional[int] = ...) -> None: ...
+    exclusive: bool
+    def __init__(self, requirements: _Optional[_Iterable[_Union[Requirement, _Mapping]]] = ..., resources: _Optional[_Mapping[str, int]] = ..., limits: _Optional[_Mapping[str, int]] = ..., concurrency_key: _Optional[str] = ..., concurrency_limit: _Optional[int] = ..., fairness_key: _Optional[str] = ..., concurrency_strategy: _Optional[_Union[ConcurrencyStrategy, str]] = ..., affinity_key: _Optional[str] = ..., affinity_wait_ms: _Optional[int] = ..., exclusive: _Optional[bool] = ...) -> None: ...
 
 class SetLimitRequest(_message.Message):
     __slots__ = ("header", "name", "slots", "rate", "budget", "breaker", "by", "month_offsets", "version", "declarer")

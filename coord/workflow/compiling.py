@@ -366,7 +366,8 @@ def task_of(form: TaskForm) -> task_spec_pb2.TaskSpec:
     found = task_spec_pb2.TaskSpec(**given)
     if needs or requires:
         if "concurrency_key" in needs:
-            needs.setdefault("concurrency_limit", 1)
+            is_single = needs.setdefault("concurrency_limit", 1) == 1
+            needs["exclusive"] = is_single and "concurrency_strategy" not in form.model_fields_set
         found.needs.MergeFrom(scheduling_pb2.Needs(**needs))
         found.needs.requirements.extend([requirement_of(text) for text in requires])
     return found

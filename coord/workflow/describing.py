@@ -63,7 +63,9 @@ def task_data(task: task_spec_pb2.TaskSpec) -> dict[str, Any]:
     """Return the options of a task."""
     found = _fields(task, without=("needs",))
     if task.HasField("needs"):
-        found |= _fields(task.needs, without=("requirements",))
+        found |= _fields(task.needs, without=("requirements", "exclusive"))
+        if task.needs.concurrency_limit == 1 and not task.needs.exclusive:
+            found.setdefault("concurrency_strategy", "queue")
         if task.needs.requirements:
             found["requires"] = [text_of(one) for one in task.needs.requirements]
     return found

@@ -20,8 +20,10 @@ export interface TaskOptions {
   /** How long a finished task and its result are kept. After that, `result` reads the run history. */
   retentionMs?: number;
   labels?: Record<string, string>;
-  /** Tasks of a queue with the same key run one at a time. */
+  /** Tasks of a queue with the same key run one at a time. Each holds it from its first start until it ends. */
   concurrencyKey?: string;
+  /** With "queue", a task releases its `concurrencyKey` while it waits or backs off. */
+  concurrencyStrategy?: "queue";
 }
 
 export const TASK_OPTIONS: readonly (keyof TaskOptions)[] = [
@@ -37,13 +39,17 @@ export const TASK_OPTIONS: readonly (keyof TaskOptions)[] = [
   "retentionMs",
   "labels",
   "concurrencyKey",
+  "concurrencyStrategy",
 ];
 
 export function queueOf(options: TaskOptions): string {
   return options.queue ?? "default";
 }
 
-export function specOf({ concurrencyKey, labels, ...options }: TaskOptions) {
+export function specOf({ concurrencyKey, concurrencyStrategy, labels, ...options }: TaskOptions) {
+  if (concurrencyStrategy != null && concurrencyStrategy !== "queue") {
+    throw new TypeError(`concurrencyStrategy must be "queue" or undefined, not ${JSON.stringify(concurrencyStrategy)}`);
+  }
   return {
     ...options,
     delayMs: uint64(options.delayMs, "delayMs"),
@@ -54,7 +60,7 @@ export function specOf({ concurrencyKey, labels, ...options }: TaskOptions) {
     cleanUpAfterMs: options.cleanUpAfterMs == null ? undefined : uint64(options.cleanUpAfterMs, "cleanUpAfterMs"),
     retentionMs: uint64(options.retentionMs, "retentionMs"),
     labels: labels && Object.fromEntries(Object.entries(labels).map(([name, value]) => [name, value || ""])),
-    needs: concurrencyKey ? { concurrencyKey, concurrencyLimit: 1n } : undefined,
+    needs: concurrencyKey ? { concurrencyKey, concurrencyLimit: 1n, exclusive: !concurrencyStrategy } : undefined,
   };
 }
 

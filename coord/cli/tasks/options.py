@@ -11,7 +11,7 @@ import typer
 from coord.cli.amounts import amounts, conditions, costs
 from coord.cli.output import pairs
 from coord.cli.remote import Remote
-from coord.client import TaskOptions
+from coord.client import ConcurrencyStrategy, TaskOptions
 from coord.common.task_options.option import Option
 from coord.common.task_options.table import OPTIONS
 from coord.common.terminal.options import whole
@@ -27,7 +27,9 @@ def _choice(option: Option) -> Callable[[Any], int]:
             return value
         if value not in known:
             raise typer.BadParameter(f"must be {' or '.join(known)}, not {value!r}")
-        return known[value]
+        # The strategy `queue` is 0, and differs from the default by its type.
+        is_strategy = option.name == "concurrency_strategy"
+        return ConcurrencyStrategy(known[value]) if is_strategy else known[value]
 
     return parse
 
@@ -71,13 +73,18 @@ def with_task_options(body: Body) -> Body:
         given = {
             name: value
             for name in FLAGS
-            if (value := values.pop(name)) or (value == 0 and name in _ZERO_IS_SET)
+            if (value := values.pop(name))
+            or (value == 0 and name in _ZERO_IS_SET)
+            or value is ConcurrencyStrategy.QUEUE
         }
         for name, of_all in _REPEATED.items():
             if name in given:
                 given[name] = of_all(given[name])
         if "zeros" in signature.parameters:
-            sources = {name: ctx.get_parameter_source(name) for name in FLAGS if name not in given}
+            unset = [name for name in FLAGS if name not in given.keys() & _ZERO_IS_SET]
+            sources = {
+                name: ctx.get_parameter_source(name) for name in unset if not given.get(name)
+            }
             values["zeros"] = [
                 name for name, one in sources.items() if one and one.name == "COMMANDLINE"
             ]

@@ -12,6 +12,7 @@ from coord.client import Blocker, ConcurrencyStrategy, Relatives
 from coord.client.diagnosis.releases import is_pinned
 from coord.client.journal_types import LOCK_SIGNAL
 from coord.client.tasks.awaited import wait_text
+from coord.client.tasks.needs import is_exclusive
 from coord.client.tasks.parked import reason_text
 from coord.client.types import Task, TaskExplanation, TaskState
 from coord.common.advice import cited
@@ -56,6 +57,7 @@ def task_json(task: Task) -> dict[str, Any]:
         "concurrency_key": task.spec.concurrency_key,
         "concurrency_limit": task.spec.concurrency_limit,
         "concurrency_strategy": _strategy(task),
+        "concurrency_exclusive": is_exclusive(task.spec),
         "fairness_key": task.spec.fairness_key,
         "affinity_key": task.spec.affinity_key,
         "affinity_wait_ms": task.spec.affinity_wait_ms,

@@ -142,7 +142,8 @@ class Schedules(ReportsUnkeyed):
         except NotFoundError as error:
             if error.reason != "DEFINITION_NOT_FOUND" or not isinstance(found, Bundle):
                 raise
-        await Workflows(self._core).put(found, timeout_ms=timeout_ms)
+        stored = await Workflows(self._core).put(found, timeout_ms=timeout_ms)
+        spec.workflow.definition = stored.digest
         return (await self._core.write(PUT_SCHEDULE, build, timeout_ms)).outcome
 
     async def get(

@@ -35,6 +35,14 @@ def strategy_of(strategy: int | str) -> int:
     return found
 
 
+def is_exclusive(spec: TaskSpec) -> bool:
+    """Return whether a task holds its concurrency key until it ends: it has a limit of one and no
+    strategy. A plain 0 is no strategy, whereas `ConcurrencyStrategy.QUEUE` is one."""
+    strategy, limit = spec.concurrency_strategy, spec.concurrency_limit
+    is_single = limit == 1 or (not limit and bool(spec.concurrency_key))
+    return is_single and strategy == 0 and not isinstance(strategy, ConcurrencyStrategy)
+
+
 def needs_message(spec: TaskSpec) -> pb.Needs:
     """Return the message. Raises ValueError for a condition that cannot be read."""
     if isinstance(spec.requires, str):
@@ -45,13 +53,17 @@ def needs_message(spec: TaskSpec) -> pb.Needs:
     given["concurrency_strategy"] = strategy_of(spec.concurrency_strategy)
     for name in _DURATIONS:
         given[name] = to_ms(given[name])
-    return pb.Needs(requirements=requirements, **given)
+    return pb.Needs(requirements=requirements, exclusive=is_exclusive(spec), **given)
 
 
 def needs_from(message: pb.Needs) -> Mapping[str, Any]:
     """Return the options in a message, by their names."""
+    strategy: int = message.concurrency_strategy
+    if message.concurrency_limit == 1 and not (strategy or message.exclusive):
+        strategy = ConcurrencyStrategy.QUEUE
     return {
         **{name: getattr(message, name) for name in NEEDS if name != "requires"},
+        "concurrency_strategy": strategy,
         "requires": tuple(text_of(one) for one in message.requirements),
         "resources": dict(message.resources),
         "limits": dict(message.limits),

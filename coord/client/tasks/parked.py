@@ -25,6 +25,7 @@ from coord.client.journal_types import LOCK_SIGNAL, is_aside
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.runs.entries import call_name
 from coord.client.tasks.approvals import APPROVAL_SIGNAL
+from coord.client.tasks.needs import is_exclusive
 from coord.client.tasks.paid_steps import Payments, paid_text, paid_total
 from coord.common.causes import OF_REPLAY, ReturnCause, keeping_helps
 from coord.common.released_messages import shown_reason
@@ -102,10 +103,11 @@ def is_resolvable(task: Task) -> bool:
 
 
 def blocked_by(task: Task) -> str:
-    """Return the mailbox or ordered key that a parked task holds, or ""."""
+    """Return the mailbox or concurrency key that a parked task holds, or ""."""
     if mailbox := task.labels.get(MAILBOX_LABEL):
         return f"mailbox {mailbox}"
-    return f"key {task.spec.concurrency_key}" if task.spec.concurrency_strategy in _ORDERED else ""
+    holds = task.spec.concurrency_strategy in _ORDERED or is_exclusive(task.spec)
+    return f"key {task.spec.concurrency_key}" if holds else ""
 
 
 async def for_each(

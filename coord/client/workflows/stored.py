@@ -51,9 +51,13 @@ class StoredDefinitions:
         definition as `start`. The call is idempotent. Raises InvalidArgumentError or
         DefinitionError if the definition is invalid."""
         bundle = new_definition(definition)
+        # A cluster that is not fully upgraded ignores newer fields, and so computes other digests.
+        renamed: dict[str, str] = {}
         for one in bundle.needs:
-            await self._put(one.definition, timeout_ms)
-        return await self._put(bundle.definition, timeout_ms)
+            stored = await self._put(with_children(one.definition, renamed), timeout_ms)
+            if stored.digest != one.digest:
+                renamed[one.digest] = stored.digest
+        return await self._put(with_children(bundle.definition, renamed), timeout_ms)
 
     async def _put(
         self, definition: pb.WorkflowDefinition, timeout_ms: Duration | None
@@ -97,3 +101,17 @@ class StoredDefinitions:
             return pb.DeleteDefinitionRequest(header=header, digest=digest)
 
         await self._core.write(DELETE_DEFINITION, build, timeout_ms)
+
+
+def with_children(
+    definition: pb.WorkflowDefinition, renamed: dict[str, str]
+) -> pb.WorkflowDefinition:
+    """Return a definition that refers to its child workflows by their stored digests."""
+    if not renamed:
+        return definition
+    found = pb.WorkflowDefinition()
+    found.CopyFrom(definition)
+    for node in found.nodes:
+        if node.workflow.digest in renamed:
+            node.workflow.digest = renamed[node.workflow.digest]
+    return found

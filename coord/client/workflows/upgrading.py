@@ -22,6 +22,7 @@ from coord.client.workflow_types import (
 )
 from coord.client.workflows.convert import version_message
 from coord.client.workflows.definitions import NewDefinition, definition_of, version_of
+from coord.client.workflows.stored import with_children
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
@@ -75,6 +76,7 @@ class Upgrade:
         self._workflows = workflows
         self._timeout_ms = timeout_ms
         self._given = definition_of(definition)
+        self._renamed: dict[str, str] = {}  # the stored digests of its child workflows
         self._version = version_message(version_of(definition))
 
     async def apply(self, workflow_id: str) -> str:
@@ -119,7 +121,8 @@ class Upgrade:
 
     async def _store_children(self) -> None:
         for one in self._given.needs if isinstance(self._given, Bundle) else ():
-            await self._workflows.put(one.definition, timeout_ms=self._timeout_ms)
+            stored = await self._workflows.put(one, timeout_ms=self._timeout_ms)
+            self._renamed[one.digest] = stored.digest
 
     async def _definition(self) -> pb.WorkflowDefinition:
         if isinstance(self._given, Bundle):
@@ -136,7 +139,7 @@ class Upgrade:
         self, workflow_id: str, wanted: pb.WorkflowDefinition, places: list[tuple[str, bool]]
     ) -> str:
         while True:
-            ordered = in_places(wanted, places)
+            ordered = with_children(in_places(wanted, places), self._renamed)
             stored = await self._workflows.put(ordered, timeout_ms=self._timeout_ms)
             try:
                 return await self._request(workflow_id, stored.digest)

@@ -128,12 +128,14 @@ class Workflows(Controls, ReportsUnkeyed):
         found = definition_of(definition)
         name = found.digest if isinstance(found, Bundle) else found
 
-        def build(trace: TraceContext | None, header: RequestHeader) -> pb.StartWorkflowRequest:
+        def build(
+            trace: TraceContext | None, header: RequestHeader, stored: str = ""
+        ) -> pb.StartWorkflowRequest:
             return pb.StartWorkflowRequest(
                 header=header,
                 trace=trace,
                 id=workflow_id,
-                definition=name,
+                definition=stored or name,
                 input=data,
                 attributes=facts,
                 retention_ms=to_ms(retention_ms),
@@ -149,7 +151,7 @@ class Workflows(Controls, ReportsUnkeyed):
     async def _start(
         self,
         found: Bundle | str,
-        build: Callable[[RequestHeader], pb.StartWorkflowRequest],
+        build: Callable[..., pb.StartWorkflowRequest],
         timeout_ms: Duration | None,
     ) -> StartedWorkflow:
         """Start a workflow, and store its definition first if the cluster does not know it."""
@@ -161,7 +163,7 @@ class Workflows(Controls, ReportsUnkeyed):
             if not is_new or error.reason == "LIMIT_NOT_FOUND" or not isinstance(found, Bundle):
                 raise
             try:
-                await self.put(found, timeout_ms=timeout_ms)
+                stored = await self.put(found, timeout_ms=timeout_ms)
             except PermissionDeniedError as denied:
                 raise PermissionDeniedError(
                     f"this definition of workflow {found.name!r} must be stored first, with `coord "
@@ -169,7 +171,8 @@ class Workflows(Controls, ReportsUnkeyed):
                     denied.reason,
                     denied.metadata,
                 ) from None
-            reply = await self._core.write(START_WORKFLOW, build, timeout_ms)
+            again = partial(build, stored=stored.digest)
+            reply = await self._core.write(START_WORKFLOW, again, timeout_ms)
         return started_from(reply)
 
     async def get(

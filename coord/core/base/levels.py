@@ -348,6 +348,10 @@ CACHE_SCOPES_LEVEL: Final = 15
 """A cached result belongs to its function's source, and to the baggage if that was read."""
 EXCLUSIVE_TYPES_LEVEL: Final = 15
 """A worker that starts is refused if another application's workers have one of its task types."""
+EXCLUSIVE_KEYS_LEVEL: Final = 15
+"""Tasks can hold a concurrency key until they end, and a strategy cancels only within its type."""
+OPEN_RUNS_LEVEL: Final = 15
+"""A schedule that allows overlaps records its unfinished runs, for a later change of policy."""
 SPARING_LEVEL: Final = 15
 """New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""
 FOLLOW_CODE_LEVEL: Final = 15

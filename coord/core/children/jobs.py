@@ -25,6 +25,7 @@ from coord.core.tasks.family import FamilyJob, JobKind, Link
 from coord.core.tasks.holding import mark_active
 from coord.core.tasks.lifecycle.ending import abandon, cancel, may_abandon
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
+from coord.core.tasks.queues.exclusion import change_gate, is_at_wrong_gate
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.retention import keep_completed
 from coord.core.tasks.states import COMPLETED, SUSPENDED
@@ -92,7 +93,7 @@ def _visit(ctx: Context, tables: ChildTables, job: FamilyJob, at_most: int) -> i
 
 
 def _descend(ctx: Context, tables: ChildTables, kind: JobKind, child: int) -> int:
-    """Apply AWAIT or ABANDON to a child, and pass it on. Return the number of extra steps."""
+    """Apply a job to a child, and pass it on. Return the number of extra steps."""
     tasks = tables.tasks
     nodes = [] if child in tasks.tasks else tasks.flows.newest_tasks(child, _MAX_NODE_TASKS)
     for serial in [child, *nodes]:
@@ -102,6 +103,8 @@ def _descend(ctx: Context, tables: ChildTables, kind: JobKind, child: int) -> in
             continue
         if kind is JobKind.AWAIT and tables.is_active(serial):
             mark_active(tasks, serial)
+        if kind is JobKind.SHARE_KEY and task is not None and is_at_wrong_gate(tasks, task):
+            change_gate(ctx, tasks, serial)
         tables.family.visit_children(kind, serial)
     return len(nodes)
 

@@ -24,6 +24,7 @@ from coord.core.scheduling.blockers import (
     behind_gang,
     held_by_key,
     held_by_limit,
+    held_exclusively,
     held_in_line,
     misplaced,
     obstructions,
@@ -42,6 +43,7 @@ from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
 from coord.core.tasks.holding import paused_by
 from coord.core.tasks.parking import parked_reason, return_cause
+from coord.core.tasks.queues.exclusion import holders_ahead
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import line_of_task
 from coord.core.tasks.records import Task, task_id_of
@@ -149,7 +151,10 @@ def _placement(
 
 
 def _turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
-    """Return what holds a task that waits for its turn at an ordered key."""
+    """Return what holds a task that waits for its turn at an ordered or exclusive key."""
+    if task.needs is not None and (holders := holders_ahead(state.task_tables, task)):
+        holder, key = state.tasks[holders[0]], task.needs.concurrency_key
+        return [held_exclusively(key, holder.task_id, _state_of(state, holder))]
     if task.needs is None or not task.needs.waits_turn:
         return []
     line = line_of_task(queue, task.needs)
@@ -157,10 +162,13 @@ def _turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
     key, flows, workflow = task.needs.concurrency_key, state.task_tables.flows, ""
     if holder.finished and holder.flow is not None and flows.check_retry(holder) is not None:
         workflow = flows.place_of(holder).workflow_id
-    holder_is = "parked" if parked_reason(holder) else holder.state.name.lower()
+    return [held_in_line(key, holder.task_id, _state_of(state, holder), ahead, workflow)]
+
+
+def _state_of(state: State, holder: Task) -> str:
     if holder.lease is None and not holder.finished and paused_by(state.task_tables, holder.serial):
-        holder_is = "paused"
-    return [held_in_line(key, holder.task_id, holder_is, ahead, workflow)]
+        return "paused"
+    return "parked" if parked_reason(holder) else holder.state.name.lower()
 
 
 def _key(state: State, queue: Queue, needs: Needs) -> list[Blocker]:

@@ -21,6 +21,7 @@ from coord.core.tasks.family import TASK_SIGNAL, child_in_signal
 from coord.core.tasks.holding import paused_by
 from coord.core.tasks.mail import REPLY, mailbox_in, shown_signals
 from coord.core.tasks.parking import parked_reason
+from coord.core.tasks.queues.exclusion import holders_ahead
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import TaskState
 
@@ -82,7 +83,8 @@ def _before_claim(state: State, task: Task, now_ms: int) -> Awaited:
         return Awaited("hold")
     if queue.paused:
         return Awaited("queue", task.queue[1])
-    if needs is not None and (needs.waits_turn or not queue.ready.key_has_room(needs)):
+    is_held = holders_ahead(state.task_tables, task)
+    if needs is not None and (is_held or needs.waits_turn or not queue.ready.key_has_room(needs)):
         return Awaited("key", needs.concurrency_key)
     if needs is not None and needs.demands is not None and needs.demands.limits:
         tables = state.task_tables.scheduling

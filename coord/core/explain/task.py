@@ -56,6 +56,7 @@ from coord.core.tasks.parking import (
 )
 from coord.core.tasks.pinning import is_pinned
 from coord.core.tasks.queries import TaskInfo, get_task
+from coord.core.tasks.queues.exclusion import is_holder
 from coord.core.tasks.queues.ranks import rank_of
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import blocks_key, is_ordered
@@ -257,6 +258,9 @@ def _blocking(task: Task) -> list[tuple[str, str]]:
         key = task.needs.concurrency_key
         what = f"mailbox {mailbox_in(key)!a}" if mailbox_in(key) else f"ordered key {key!a}"
         return [("BLOCKS_KEY", f"it blocks {what} while it is parked")]
+    if task.needs is not None and is_holder(task) and parked_reason(task):
+        key = task.needs.concurrency_key
+        return [("BLOCKS_KEY", f"it blocks concurrency key {key!a} while it is parked")]
     if task.needs is None or not blocks_key(task):
         return []
     key = task.needs.concurrency_key

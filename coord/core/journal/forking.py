@@ -297,6 +297,7 @@ def _spec(ctx: Context, source: Task, command: ForkTask) -> TaskSpec:
             affinity_over=False,
             waits_turn=False,
             line_owner=0,
+            hold_limit=0,
         )
     labels = dict(spec.labels)
     has_room = ctx.level >= FORK_POINT_LEVEL or len(labels) < ctx.limits.max_labels

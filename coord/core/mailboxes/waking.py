@@ -126,7 +126,7 @@ def has_instance(tables: MailboxTables, name: Name, agent: Agent) -> bool:
     if instance_of(tables, name):
         return True
     queue = tables.tasks.queues.get((name[0], agent.spec.queue))
-    return queue is not None and queue.keyed.count(MAILBOX + name[1]) > 0
+    return queue is not None and queue.keyed.count(MAILBOX + name[1], None) > 0
 
 
 def instance_spec(spec: TaskSpec, mailbox: str) -> TaskSpec:

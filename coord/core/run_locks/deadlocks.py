@@ -2,13 +2,14 @@
 
 A task is *stuck* if it is suspended without a deadline, waits only for locks and children, and all
 of these waits are stuck. A wait for a lock is stuck if a run that must release it first is. A wait
-for a workflow is stuck if one of its tasks is. The last task of a deadlock to suspend finds it.
+for a workflow is stuck if one of its tasks is. A ready task is stuck if the holder of its exclusive
+or ordered key is. The last task of a deadlock to suspend, or to become ready, finds it.
 
 A search that reaches its bounds finds nothing, so no waiter fails without a deadlock."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice, takewhile
 from typing import Final
 
@@ -21,8 +22,10 @@ from coord.core.locks.of_runs import waiter_of
 from coord.core.locks.state import Lock, Waiter, shares_of, waiters_of
 from coord.core.run_locks.state import RunLockTables
 from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL, child_in_signal
+from coord.core.tasks.queues.exclusion import holders_ahead
+from coord.core.tasks.queues.turns import line_of_task
 from coord.core.tasks.records import Task, serial_of, task_id_of
-from coord.core.tasks.states import SUSPENDED
+from coord.core.tasks.states import READY, SUSPENDED
 
 _MAX_STEPS: Final = 10_000
 _MAX_DEPTH: Final = 100
@@ -33,20 +36,31 @@ _NEVER: Final = 1 << 64
 
 
 class _Wait(NamedTuple):
-    """A wait that cannot end while any of the `blockers` is stuck. Without a `waiter`, it is for a
-    child."""
+    """A wait that cannot end while any of the `blockers` is stuck. Without a `waiter` or a
+    concurrency `key`, it is for a child."""
 
     blockers: list[int]
     waiter: Waiter | None = None
+    key: str = ""
+
+
+class KeyWaiter(NamedTuple):
+    """A task that can never get its exclusive key from the `holder`."""
+
+    task: int
+    holder: int
 
 
 class _Link(NamedTuple):
     task: int
     blocker: int
     waiter: Waiter | None
+    key: str
 
     def __str__(self) -> str:
         task, blocker = task_id_of(self.task), task_id_of(self.blocker)
+        if self.key:
+            return f"task {task} waits for concurrency key {self.key!a}, which task {blocker} has"
         if self.waiter is None:
             return f"task {task} waits for its child {blocker}"
         other = "it holds itself" if task == blocker else f"task {blocker} has first"
@@ -63,9 +77,10 @@ class Search:
         self._queue_length = _FIRST_WAITERS if ctx.level >= QUEUED_WRITERS_LEVEL else 1
         self.steps = 0
 
-    def victim(self, serial: int) -> tuple[BlockId, list[str]] | None:
+    def victim(self, serial: int) -> tuple[BlockId, list[str]] | KeyWaiter | None:
         """If a task is stuck, return the block to refuse, and the cycle that begins with it. That
-        is the waiter which would give up first, or else the newest."""
+        is the waiter which would give up first, or else the newest. In a cycle without locks,
+        return the newest task that waits for an exclusive key."""
         if not self._is_stuck(serial, 0):
             return None
         path: dict[int, _Link] = {}
@@ -75,10 +90,13 @@ class Search:
             path[serial], serial = link, link.blocker
         cycle = list(path.values())[list(path).index(serial) :]
         if all(one.waiter is None for one in cycle):
-            return None  # these tasks only name each other's signals, so there is no lock to refuse
+            # Tasks that only name each other's signals, or have ordered keys, keep waiting.
+            tasks = self._tables.tasks
+            keyed = [one for one in cycle if holders_ahead(tasks, tasks.tasks[one.task])]
+            return max([KeyWaiter(one.task, one.blocker) for one in keyed], default=None)
         _, _, first, holder = min(
             (waiter.leaves_at_ms or _NEVER, -waiter.ticket, place, waiter.holder)
-            for place, (_, _, waiter) in enumerate(cycle)
+            for place, (_, _, waiter, _) in enumerate(cycle)
             if waiter is not None
         )
         return block_in(holder), [str(one) for one in cycle[first:] + cycle[:first]]
@@ -88,23 +106,35 @@ class Search:
             return serial in self._stuck
         task, assumed = self._tables.tasks.tasks.get(serial), len(self._stuck)
         self._stuck[serial] = link = None
-        if task is not None and depth < _MAX_DEPTH and _waits_only_for_runs(task):
-            link = self._stuck[serial] = self._reason(task, depth)
+        if task is not None and depth < _MAX_DEPTH and (waits := self._waits_of(task)):
+            link = self._stuck[serial] = self._reason(task, waits, depth)
         if link is None:
             self._free.add(serial)
             while len(self._stuck) > assumed:  # these may rest on the assumption
                 self._stuck.popitem()
         return link is not None
 
-    def _reason(self, task: Task, depth: int) -> _Link | None:
+    def _waits_of(self, task: Task) -> Iterable[_Wait] | None:
+        """Return the waits of a task, unless something other than a run can end one of them."""
+        if _waits_only_for_runs(task):
+            return self._waits(task)
+        tables, needs = self._tables.tasks, task.needs
+        if needs is None or task.state is not READY or not tables.key_holders:
+            return None
+        holders = holders_ahead(tables, task)
+        if needs.waits_turn and needs.concurrency_limit == 1:
+            holders = [line_of_task(tables.queues[task.queue], needs).oldest_holder()]
+        return [_Wait(holders, key=needs.concurrency_key)] if holders else None
+
+    def _reason(self, task: Task, waits: Iterable[_Wait], depth: int) -> _Link | None:
         """Return the first wait of a task, if all of them are stuck."""
         first = None
-        for wait in self._waits(task):
+        for wait in waits:
             self.steps += 1 + len(wait.blockers)
             stuck = (one for one in wait.blockers if self._is_stuck(one, depth + 1))
             if self.steps > _MAX_STEPS or not (blocker := next(stuck, 0)):
                 return None
-            first = first or _Link(task.serial, blocker, wait.waiter)
+            first = first or _Link(task.serial, blocker, wait.waiter, wait.key)
         return first
 
     def _waits(self, task: Task) -> Iterator[_Wait]:

@@ -23,13 +23,18 @@ from coord.core.locks.of_runs import (
 from coord.core.locks.transitions import admit
 from coord.core.run_locks import outcomes
 from coord.core.run_locks.children import expire_waits
-from coord.core.run_locks.deadlocks import Search
+from coord.core.run_locks.deadlocks import KeyWaiter, Search
 from coord.core.run_locks.state import RunLockTables
 from coord.core.tasks.attempts import stopping
 from coord.core.tasks.attempts.leases import take_back
+from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.covering import waits_of
+from coord.core.tasks.lifecycle.ending import end
 from coord.core.tasks.parking import parked_reason
-from coord.core.tasks.states import CANCELLED, COMPLETED
+from coord.core.tasks.queues.exclusion import change_gate
+from coord.core.tasks.sparing import is_spared
+from coord.core.tasks.states import CANCELLED, COMPLETED, DEAD
+from coord.core.tasks.tables import TaskTables
 
 _RELEASED: Final = "one of its locks was released"  # stored, so it must not change
 _SEARCHED_PER_STEP: Final = 20
@@ -117,11 +122,29 @@ def _review_task(ctx: Context, tables: RunLockTables, serial: int) -> int:
         if old := predecessor(tables.locks, serial, block):
             take_over(ctx, tables.locks, old, at)
             _review_block(ctx, tables, at)
+    return _break_deadlock(ctx, tables, serial)
+
+
+def _break_deadlock(ctx: Context, tables: RunLockTables, serial: int) -> int:
+    """Refuse one wait if a task is deadlocked. Return the number of steps."""
     search = Search(ctx, tables)
     if (found := search.victim(serial)) is not None:
-        _refuse(ctx, tables, found[0], outcomes.deadlocked(found[1]))
+        if isinstance(found, KeyWaiter):
+            _refuse_key(ctx, tables.tasks, found)
+        else:
+            _refuse(ctx, tables, found[0], outcomes.deadlocked(found[1]))
         tables.blocks.review((serial, 0))  # it may be part of another cycle too
     return search.steps // _SEARCHED_PER_STEP
+
+
+def _refuse_key(ctx: Context, tables: TaskTables, waiter: KeyWaiter) -> None:
+    """Fail a task that would wait forever. A spared one starts, as it would have before."""
+    if is_spared(ctx, tables, waiter.task):
+        change_gate(ctx, tables, waiter.task, exclusive=False)
+        return
+    task = tables.tasks.edit(waiter.task)
+    note_cause(ctx, task, Cause.KEY_DEADLOCK, waiter.holder)
+    end(ctx, tables, tables.queues.edit(task.queue), task, DEAD)
 
 
 def _refuse(ctx: Context, tables: RunLockTables, at: BlockId, outcome: bytes) -> None:

@@ -98,6 +98,9 @@ def store(ctx: Context, tables: ScheduleTables, new: Schedule, version: str = ""
     schedule.timing, schedule.policy, schedule.target = new.timing, new.policy, new.target
     if schedule.last_run and schedule.author != new.author and ctx.level >= ISOLATION_LEVEL:
         schedule.last_run = schedule.last_run._replace(is_inherited=True)
+        schedule.older_runs = tuple(
+            [one._replace(is_inherited=True) for one in schedule.older_runs]
+        )
     schedule.payload, schedule.author = new.payload, new.author
     schedule.retry_ms = 0
     end_change(ctx, tables, schedule)

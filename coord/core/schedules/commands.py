@@ -456,7 +456,7 @@ def _trigger(
         tables.enter(schedule)
         return run
     if previous is None:  # a forced run is outside the overlap policy
-        schedule.last_run = run
+        tables.add_run(ctx, schedule, run)
     schedule.retry_ms = 0
     end_change(ctx, tables, schedule)
     return ScheduleTriggered(run_id_of(run), ctx.revision)

@@ -183,7 +183,7 @@ def _start(
     ctx.caller = node
     if isinstance(run, Rejected):
         return run
-    schedule.last_run = run
+    tables.add_run(ctx, schedule, run)
     return None
 
 

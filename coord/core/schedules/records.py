@@ -23,6 +23,7 @@ NEVER: Final = 1 << 62
 _SCHEDULE_BYTES: Final = 900
 _DECLARER_BYTES: Final = 300
 _NEEDS_BYTES: Final = 400
+_RUN_BYTES: Final = 200
 _NO_TASK: Final = TaskSpec("", b"")
 _OPTIONS: Final[tuple[str, ...]] = tuple(
     [one.name for one in fields(TaskSpec) if one.name not in ("payload", "labels", "needs")]
@@ -137,6 +138,8 @@ class Schedule:
     # below level 14.
     paused_by: str | None = None
     declarer: Declarer | None = None  # None if it was last stored by hand, or below level 15
+    # Runs before `last_run` that were unfinished when it started, because overlaps were allowed.
+    older_runs: tuple[Run, ...] = ()
     wake_ms: int = NEVER  # derived: its place in `ScheduleTables.agenda`
 
     @property
@@ -158,6 +161,11 @@ class Schedule:
         return now_ms - self.policy.catch_up_ms - self.policy.jitter_ms - 1
 
     @property
+    def runs(self) -> tuple[Run, ...]:
+        """The runs that may be unfinished, oldest first."""
+        return () if self.last_run is None else (*self.older_runs, self.last_run)
+
+    @property
     def runs_only_latest(self) -> bool:
         """Whether only the latest of several overdue times runs, since their runs would overlap."""
         return self.policy.overlap in (Overlap.SKIP, Overlap.CANCEL)
@@ -176,11 +184,12 @@ class Schedule:
 
     @property
     def size(self) -> int:
-        """Its bytes in memory. Only a put and an adoption change this."""
+        """Its bytes in memory. Only a put, an adoption and overlapping runs change this."""
         target = self.target
         size = _SCHEDULE_BYTES + len(self.name[1]) + len(self.timing.cron) + len(self.payload)
         size += labels_size(tuple([(key, str(value)) for key, value in target.labels]))
         size += 0 if self.declarer is None else self.declarer.size
+        size += _RUN_BYTES * len(self.older_runs)
         return size if target.needs is None else size + _NEEDS_BYTES
 
 
@@ -254,6 +263,9 @@ def encode_schedule(name: Name, one: Schedule) -> Row:
         backfill_row,
     )
     earlier = tuple([(tuple(timing), end_ms) for timing, end_ms in one.earlier])
+    if one.older_runs:
+        declarer, runs = _plain(one.declarer), tuple([_run_row(run) for run in one.older_runs])
+        return (*row, earlier, one.is_manual, one.paused_by, declarer, runs)
     if one.declarer is not None:
         return (*row, earlier, one.is_manual, one.paused_by, tuple(one.declarer))
     if one.paused_by is not None:
@@ -273,7 +285,8 @@ def decode_schedule(row: GivenRow) -> tuple[Name, Schedule]:
         one.earlier = tuple([(Timing(*old), end_ms) for old, end_ms in row[17]])
     one.is_manual = len(row) > 18 and row[18]
     one.paused_by = row[19] if len(row) > 19 else None
-    if len(row) > 20:
+    one.older_runs = tuple([Run(*older) for older in row[21]]) if len(row) > 21 else ()
+    if len(row) > 20 and row[20] is not None:
         queues, applications, siblings, retired_ms = row[20]
         one.declarer = Declarer(tuple(queues), tuple(applications), tuple(siblings), retired_ms)
     if run is not None:
@@ -293,7 +306,7 @@ def _run_row(run: Run | None) -> Row | None:
     return None if run is None else tuple(run)[: 5 if run.is_inherited else 4]
 
 
-def _plain(record: Author | None) -> Row | None:
+def _plain(record: Author | Declarer | None) -> Row | None:
     return None if record is None else tuple(record)
 
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
-from coord.core.base.levels import SCHEDULES_LEVEL
+from coord.core.base.levels import OPEN_RUNS_LEVEL, SCHEDULES_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
@@ -33,6 +33,7 @@ from coord.core.workflows.state.tables import FlowTables, find_definition
 STARTED: Final = "started"
 SKIPPED: Final = "skipped"
 MISSED: Final = "missed"
+_MAX_OLDER_RUNS: Final = 64
 
 
 class ScheduleTables:
@@ -83,16 +84,28 @@ class ScheduleTables:
 
     def open_run(self, schedule: Schedule) -> Run | None:
         """Return the unfinished run that a new one must not overlap, if there is one."""
-        run = schedule.last_run
-        if run is None or schedule.policy.overlap == Overlap.ALLOW:
+        if schedule.policy.overlap == Overlap.ALLOW:
             return None
+        return next(filter(self._is_open, reversed(schedule.runs)), None)
+
+    def add_run(self, ctx: Context, schedule: Schedule, run: Run) -> None:
+        """Record a new run, and keep the unfinished ones for a policy that forbids overlaps. Of a
+        long backlog, those that are likely to end last stay: the oldest and the newest."""
+        if ctx.level >= OPEN_RUNS_LEVEL:
+            older = list(filter(self._is_open, schedule.runs))
+            if len(older) > _MAX_OLDER_RUNS:
+                del older[_MAX_OLDER_RUNS // 2]
+            schedule.older_runs = tuple(older)
+        schedule.last_run = run
+
+    def _is_open(self, run: Run) -> bool:
         if run.workflow_id:
             workflow = self.flows.workflows.get(run.serial)
             if workflow is None:
-                return None
-            return run if workflow.state not in TERMINAL or has_pending_handlers(workflow) else None
+                return False
+            return workflow.state not in TERMINAL or has_pending_handlers(workflow)
         task = self.tasks.tasks.get(run.serial)
-        return None if task is None or task.finished else run
+        return task is not None and not task.finished
 
     def must_wait(self, schedule: Schedule, run: Run) -> bool:
         """Return whether regular due times wait for an open run. A backfill always does."""
@@ -119,8 +132,8 @@ class ScheduleTables:
         """Remove a schedule from the derived data, before it is changed or deleted."""
         self._count(schedule, -1)
         self._move(schedule, NEVER)
-        if schedule.last_run is not None:
-            self.awaited.pop(schedule.last_run.serial, None)
+        for run in schedule.runs:
+            self.awaited.pop(run.serial, None)
 
     def is_exclusive(self, run: ScheduledRun) -> bool:
         """Any submitter can set labels, so the run must also match the schedule's target."""
@@ -135,8 +148,8 @@ class ScheduleTables:
     def turn_of(self, run: ScheduledRun | None) -> Turn | None:
         if run is None or not self.is_exclusive(run):
             return None
-        last = self.schedules[run.schedule].last_run
-        return Turn(SCHEDULE, *run.schedule) if last and last.serial == run.serial else None
+        is_known = any(one.serial == run.serial for one in self.schedules[run.schedule].runs)
+        return Turn(SCHEDULE, *run.schedule) if is_known else None
 
     def check(self, run: ScheduledRun) -> Rejected | None:
         other = self.open_run(self.schedules[run.schedule]) if self.is_exclusive(run) else None

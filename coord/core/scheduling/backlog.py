@@ -39,10 +39,10 @@ from coord.core.scheduling.lanes import (
     Place,
     SchedulingClass,
 )
-from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.needs import Needs, hold_name
 from coord.core.scheduling.tenants import BY_COUNT, Tenants
 
-PLAIN_LANE: Final[LaneKey] = ("", "", 0, ())
+PLAIN_LANE: Final[LaneKey] = ("", "", 0, (), 0)
 NO_GATES: Final[tuple[Gate, ...]] = ()
 _CLOSED: Final = -1  # the limit of tasks that wait for their turn: its gate never has room
 
@@ -369,6 +369,8 @@ class Backlog(LaneOrder):
     def _open(self, one: SchedulingClass, key: LaneKey, gates: tuple[Gate, ...]) -> Lane:
         if key[2]:
             gates = (*gates, self._gate(key[1], key[2]))
+        if key[4]:
+            gates = (*gates, self._gate(hold_name(key[1]), key[4]))
         lane = Lane(one, key, gates)
         for gate in gates:
             gate.lanes += 1
@@ -507,7 +509,7 @@ def _lane_key(needs: Needs | None, gates: tuple[Gate, ...]) -> LaneKey:
         return PLAIN_LANE
     names = tuple([gate.key.name for gate in gates]) if gates else ()
     limit = _CLOSED if needs.waits_turn else needs.concurrency_limit
-    return (needs.fairness_key, needs.concurrency_key, limit, names)
+    return (needs.fairness_key, needs.concurrency_key, limit, names, max(0, needs.hold_limit))
 
 
 def _class_name(one: SchedulingClass) -> str:

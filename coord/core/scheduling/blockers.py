@@ -297,6 +297,15 @@ def held_by_key(key: str, most: int, running: Sequence[str]) -> Blocker:
     return Blocker(CONCURRENCY, key, "CONCURRENCY", why, when, holder="".join(running[:1]))
 
 
+def held_exclusively(key: str, holder: str, state: str) -> Blocker:
+    """The blocker of a task whose exclusive key the task `holder` has, which is in this `state`."""
+    why = f"concurrency key {key!a} is held by {holder}, which is {state}"
+    if state == "parked":
+        why += f": {cited('coord task explain', holder)} shows how to continue it"
+    reason = "KEY_BLOCKED" if state == "parked" else "CONCURRENCY"
+    return Blocker(CONCURRENCY, key, reason, why, f"{holder} finishes", holder=holder)
+
+
 def held_in_line(key: str, holder: str, state: str, ahead: int, workflow: str = "") -> Blocker:
     """The blocker of a task that waits for its turn. `holder` has the turn and is in this `state`,
     and `ahead` further tasks wait before this one. `workflow`: that of a holder which cannot be

@@ -25,8 +25,9 @@ MAJOR_SHIFT: Final = 128  # what stands above these bits of a rank is compared b
 NO_RANK: Final = -(1 << 200)
 
 ClassKey = tuple[str, Demands | None]  # type, demands
-LaneKey = tuple[str, str, int, tuple[Any, ...]]
-"""The tenant, the concurrency key and its limit, the names of the keys of limits."""
+LaneKey = tuple[str, str, int, tuple[Any, ...], int]
+"""The tenant, the concurrency key and its limit, the names of the keys of limits, and the
+`hold_limit` of tasks that have yet to take an exclusive key."""
 Place = tuple[int, int, int]
 """Where a task stands in the order of its queue: the major part of its rank, the account of its
 tenant, its rank. The smallest is next."""

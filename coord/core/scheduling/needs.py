@@ -23,6 +23,7 @@ from coord.core.base.table import GivenRow, Row
 UNBOUNDED: Final = 1 << 62  # the number of tasks that may start when nothing limits them
 MAX_AMOUNT: Final = (1 << 53) - 1
 MAX_COUNT: Final = 1_000_000_000
+HOLDS: Final = -1  # the `hold_limit` of a task that holds its exclusive key
 
 
 class Op(IntEnum):
@@ -93,7 +94,8 @@ class Needs(NamedTuple):
     `fairness_key`: the tenant on whose account the task is handed out. `concurrency_strategy`: a
     `Strategy`; the lifecycle of tasks carries it out. `affinity_key`: the task waits for the
     worker of this key, for `affinity_wait_ms` at most. `affinity_over`: it has waited, and goes to
-    any worker from now on. `waits_turn`, `line_owner`: see `coord.core.tasks.queues.turns`."""
+    any worker from now on. `waits_turn`, `line_owner`: see `coord.core.tasks.queues.turns`.
+    `exclusive`, `hold_limit`: see `coord.core.tasks.queues.exclusion`."""
 
     demands: Demands | None = None
     concurrency_key: str = ""
@@ -105,6 +107,17 @@ class Needs(NamedTuple):
     affinity_over: bool = False
     waits_turn: bool = False
     line_owner: int = 0
+    exclusive: bool = False
+    hold_limit: int = 0
+
+    # A client may repeat a submit that it first made before it, or the cluster, was upgraded.
+    UNHASHED = ("exclusive",)  # type: ignore[misc]
+
+
+def hold_name(key: str) -> str:
+    """Return the name under which a backlog counts the holders of an exclusive key. No concurrency
+    key contains a zero byte."""
+    return "\0" + key
 
 
 def pinned_to(pin: int, demands: Demands | None) -> Demands | None:
@@ -193,8 +206,10 @@ def encode_needs(needs: Needs) -> Row:
         elif demands.gang:
             row = (*row, demands.gang, demands.gang_size)
     others = (row, needs.concurrency_key, needs.concurrency_limit, needs.fairness_key)
-    if needs.waits_turn or needs.line_owner:
+    if needs.exclusive:
         return (row, *needs[1:])
+    if needs.waits_turn or needs.line_owner:
+        return (row, *needs[1:10])
     if needs.affinity_key:
         affinity = (needs.affinity_key, needs.affinity_wait_ms, needs.affinity_over)
         return (*others, needs.concurrency_strategy, *affinity)

@@ -210,5 +210,5 @@ def needs_size(needs: Needs) -> int:
     task has gets a lane of its own."""
     if not (needs.concurrency_key or needs.fairness_key):
         return 0
-    line = _LINE_BYTES if needs.concurrency_strategy in ORDERED else 0
+    line = _LINE_BYTES if needs.exclusive or needs.concurrency_strategy in ORDERED else 0
     return _LANE_BYTES + line + len(needs.concurrency_key) + len(needs.fairness_key)

@@ -39,6 +39,7 @@ class Cause(IntEnum):
     OPTIONS_REFUSED = 15
     EARLIER_ERROR = 16  # it was cancelled without a reason, and keeps its `last_error`
     AGENT_CONTINUED = 17  # without this instance; its `last_error` says more
+    KEY_DEADLOCK = 20  # its exclusive key was held by the task with this serial
 
 
 _STORED: Final = {
@@ -55,6 +56,11 @@ _STORED: Final = {
     Cause.HEDGE_LOST: "its copy t{} finished first",
     Cause.PARENT_CANCELLED: "its parent t{} was cancelled",
     Cause.MADE_WAY: "it made way for task t{}, which has the same concurrency key",
+    Cause.KEY_DEADLOCK: (
+        "deadlock: its concurrency key is held by task t{}, which cannot continue until this task "
+        'has finished. Call tasks with keys in a consistent order, or set strategy="queue" to '
+        "release the key during waits"
+    ),
     Cause.ARGUMENTS_UNREAD: (
         "it was submitted before its type was declared, and the declared keys or labels cannot be "
         "read from its arguments now: submit it again, or retry it to run without them"

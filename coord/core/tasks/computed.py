@@ -29,6 +29,7 @@ def with_values(spec: TaskSpec, values: Values) -> TaskSpec:
             concurrency_key=key,
             concurrency_limit=(needs.concurrency_limit or 1) if key else 0,
             concurrency_strategy=needs.concurrency_strategy if key else 0,
+            exclusive=needs.exclusive and bool(key),
         )
         if spec.debounce_ms and not key:
             spec = replace(spec, debounce_ms=0, debounce_max_wait_ms=0)

@@ -12,6 +12,7 @@ from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.values import Value, same_content
 from coord.core.scheduling.backlog import PLAIN_LANE, Backlog
 from coord.core.scheduling.lanes import MAJOR_SHIFT, SchedulingClass
+from coord.core.scheduling.needs import hold_name
 from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import held_by
 from coord.core.state import State
@@ -20,6 +21,7 @@ from coord.core.tasks.attempts.invariants import check_reservations
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, attempts_allowed
 from coord.core.tasks.parking import is_kept_from_workers
+from coord.core.tasks.queues.exclusion import is_holder
 from coord.core.tasks.queues.indexes import KeyedTasks
 from coord.core.tasks.queues.quota import kept_tasks, taken_by_tasks
 from coord.core.tasks.queues.ranks import is_in_views, rank_of
@@ -190,6 +192,7 @@ def _check_queue(state: State, queue: Queue) -> None:
     keyed = sum(1 for task in own if task.idempotency_key) + queue.stones
     invariant(keyed == len(queue.known_keys), "every key has its task", queue.name)
     _check_concurrency_keys(queue, own)
+    _check_holders(state, queue, own)
     invariant(queue.unfinished <= queue.submitted_total, "submitted total", queue.name)
     invariant(len(queue.completed) <= queue.completed_total, "completed total", queue.name)
     invariant(len(queue.dead) <= queue.dead_total, "dead total", queue.name)
@@ -232,6 +235,22 @@ def _check_order(queue: Queue, backlog: Backlog, one: SchedulingClass) -> None:
     invariant(found == wanted, "order of a class", (queue.name, one.name, found, wanted))
 
 
+def _check_holders(state: State, queue: Queue, own: list[Task]) -> None:
+    """The holders of exclusive keys are unfinished, and are counted."""
+    holders: dict[str, tuple[int, ...]] = {}
+    for task in sorted(filter(is_holder, own), key=lambda one: one.serial):
+        assert task.needs is not None
+        invariant(not task.finished, "a finished task holds no exclusive key", task.serial)
+        key = task.needs.concurrency_key
+        holders[key] = (*holders.get(key, ()), task.serial)
+    indexed = {
+        at[1]: one for at, one in state.task_tables.key_holders.items() if at[0] == queue.name
+    }
+    invariant(indexed == holders, "holders of exclusive keys", (indexed, holders))
+    for key, serials in holders.items():
+        invariant(queue.ready.keys[hold_name(key)].running == len(serials), "holders count", key)
+
+
 def _check_concurrency_keys(queue: Queue, own: list[Task]) -> None:
     """The unfinished tasks with needs, and those of each concurrency key, are known."""
     counted = KeyedTasks()
@@ -249,7 +268,11 @@ def _check_concurrency_keys(queue: Queue, own: list[Task]) -> None:
     invariant(counted.kinds == queue.keyed.kinds, "kinds of tasks with needs", queue.keyed.kinds)
     for name in ("running", "waiting"):
         known, wanted = [
-            {key: list(serials) for key, serials in getattr(one, name).items()}
+            {
+                (kind, key): list(serials)
+                for kind, keys in getattr(one, name).items()
+                for key, serials in keys.items()
+            }
             for one in (queue.keyed, counted)
         ]
         invariant(known == wanted, f"{name} tasks of concurrency keys", (known, wanted))

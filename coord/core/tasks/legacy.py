@@ -18,6 +18,7 @@ from coord.core.base.levels import (
     CHILDREN_LEVEL,
     CLEANUP_DELAY_LEVEL,
     DEBOUNCE_LEVEL,
+    EXCLUSIVE_KEYS_LEVEL,
     LISTS_LEVEL,
     ORDERED_KEYS_LEVEL,
     PARKING_LEVEL,
@@ -218,9 +219,15 @@ ClearOptions = Callable[[TaskSpec], None]
 def option_trims(take_out: Callable[[ClearOptions, Any], None]) -> list[Trim]:
     """Return the trims for all declared task options. `take_out` applies a function that clears
     some options to every task in a command."""
-    return [
-        Trim(level, partial(take_out, clear), advisory) for level, clear, advisory in OPTION_LEVELS
-    ]
+    levels = [*OPTION_LEVELS, (EXCLUSIVE_KEYS_LEVEL, clear_exclusive, True)]
+    return [Trim(level, partial(take_out, clear), advisory) for level, clear, advisory in levels]
+
+
+def clear_exclusive(spec: TaskSpec) -> None:
+    """Let a task release its concurrency key whenever it is not running."""
+    if spec.needs is not None and spec.needs.exclusive:
+        needs = spec.needs._replace(exclusive=False)
+        spec.needs = needs if any(needs) else None
 
 
 def _without_options(clear: ClearOptions, command: Any) -> None:
@@ -242,7 +249,15 @@ def _without_cleanup_delay(command: Any) -> None:
         command.task = replace(command.task, clean_up_after_ms=0)
 
 
-STORED_TASK_TRIMS: Final = (DEBOUNCE_TRIM, Trim(CLEANUP_DELAY_LEVEL, _without_cleanup_delay))
+def _without_exclusive_key(command: Any) -> None:
+    command.task = cleared(clear_exclusive, command.task)
+
+
+STORED_TASK_TRIMS: Final = (
+    DEBOUNCE_TRIM,
+    Trim(CLEANUP_DELAY_LEVEL, _without_cleanup_delay),
+    Trim(EXCLUSIVE_KEYS_LEVEL, _without_exclusive_key, optional=True),
+)
 
 
 def _without_refusing(command: Any) -> None:

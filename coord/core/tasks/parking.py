@@ -12,6 +12,7 @@ from coord.core.base.context import Context
 from coord.core.base.levels import CAUSES_LEVEL
 from coord.core.scheduling.lanes import SchedulingClass
 from coord.core.scheduling.needs import Rejections
+from coord.core.tasks.queues.exclusion import is_holder
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_ordered
 from coord.core.tasks.records import GivenBack, Task, serial_of_rank
@@ -76,10 +77,10 @@ def parked_count(queue: Queue) -> int:
 
 
 def parked_keys(tables: TaskTables, queue: Queue) -> int:
-    """Return how many ordered keys those tasks hold. Only the first lanes are examined."""
+    """Return how many ordered or exclusive keys those tasks hold, in the first lanes."""
     lanes = chain.from_iterable([one.lanes.values() for one in rejected_classes(queue)])
     first = [serial_of_rank(lane.ranks.first()) for lane in islice(lanes, _MAX_LANES_SEEN)]
-    return sum([is_ordered(tables.tasks[serial]) for serial in first])
+    return sum([is_ordered(one) or is_holder(one) for one in map(tables.tasks.__getitem__, first)])
 
 
 def rejected_classes(queue: Queue) -> Iterator[SchedulingClass]:

@@ -18,6 +18,7 @@ from coord.core.sessions.state import known_session
 from coord.core.tasks.accounting import add_size, is_compact, resize, task_size, tombstone_size
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for, reserved_limits
 from coord.core.tasks.queues import ranks
+from coord.core.tasks.queues.exclusion import index_holder, is_holder
 from coord.core.tasks.queues.quota import count_namespaces
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_in_line, line_name
@@ -127,6 +128,8 @@ def _enter_all(
             continue
         if task.needs is not None:
             enter_keyed(queue, task, task.needs)
+            if is_holder(task):
+                index_holder(tables, queue, task)
         if now_in is READY:
             _note_ready(tables, queue, task, ready)
         else:

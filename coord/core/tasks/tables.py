@@ -79,6 +79,7 @@ class TaskTables:
         "flows",
         "history",
         "input_sizes",
+        "key_holders",
         "left_journals",
         "left_journals_size",
         "locks",
@@ -154,6 +155,8 @@ class TaskTables:
         self.elsewhere = NamespaceUse()  # of all of them together
         self.other_bytes: dict[str, int] = {}  # that other domains hold in each namespace
         self.mail = Mail()
+        # By queue and key: see `coord.core.tasks.queues.exclusion`.
+        self.key_holders: dict[tuple[Name, str], tuple[int, ...]] = {}
         self.tasks_size = 0  # bytes of all tasks and tombstones: coord.core.tasks.accounting
         # Revision after which completed tasks are kept compactly, once it is known and asked for.
         self.compact_after: int | None = None

@@ -37,6 +37,7 @@ from coord.core.tasks.events import Change
 from coord.core.tasks.holding import holding_pause, mark_active
 from coord.core.tasks.parking import is_kept_from_workers
 from coord.core.tasks.queues import ranks
+from coord.core.tasks.queues.exclusion import choose_gate, take_key
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import blocks_key
 from coord.core.tasks.records import (
@@ -167,7 +168,9 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
     queue.claimed.add(task.serial)
     tables.sessions.hold(lease.session_id, TASK, task.serial)
     if task.needs is not None:
-        queue.keyed.start(task.needs, task.serial)
+        if task.needs.hold_limit > 0:
+            take_key(tables, queue, task)
+        queue.keyed.start(task.type, task.needs, task.serial)
         holder = Holder(task.serial, lease.session_id, task.labels)
         admission.start(ctx, tables.scheduling, queue.name, queue.ready, task.needs, holder)
         _look_behind_gang(ctx, queue, task.type, task.needs)
@@ -321,6 +324,8 @@ def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """Add a task to the index of its present state."""
     now_in = task.state
     if now_in is READY:
+        if task.needs is not None and task.needs.exclusive:
+            choose_gate(ctx, tables, task)
         needs, gates = task.needs, NO_GATES
         if needs is not None:
             if ctx.level >= EMPTY_LANE_LEVEL:

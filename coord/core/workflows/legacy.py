@@ -11,6 +11,7 @@ from coord.core.base.levels import (
     CHILDREN_LEVEL,
     CLEANUP_DELAY_LEVEL,
     DEFINITION_FIELDS_LEVEL,
+    EXCLUSIVE_KEYS_LEVEL,
     EXIT_HANDLERS_LEVEL,
     LISTS_LEVEL,
     OPERATOR_ITEMS_LEVEL,
@@ -120,6 +121,7 @@ PUT_TRIMS: Final = (
     *option_trims(_without_options),
     Trim(LISTS_LEVEL, _without_lists_and_floats),
     # Highest level first, because each of these replaces the result of the previous one.
+    Trim(EXCLUSIVE_KEYS_LEVEL, partial(_with_earlier_digest, EXCLUSIVE_KEYS_LEVEL), optional=True),
     Trim(CLEANUP_DELAY_LEVEL, partial(_with_earlier_digest, CLEANUP_DELAY_LEVEL), optional=True),
     Trim(
         DEFINITION_FIELDS_LEVEL,

@@ -55,6 +55,7 @@ def needs_in(m: pb.Needs) -> Needs | None:
         m.concurrency_strategy,
         m.affinity_key,
         m.affinity_wait_ms or (DEFAULT_WAIT_MS if m.affinity_key else 0),
+        exclusive=m.exclusive,
     )
     return needs if any(needs) else None
 
@@ -75,6 +76,7 @@ def needs_message(needs: Needs) -> pb.Needs:
         concurrency_strategy=cast("pb.ConcurrencyStrategy", needs.concurrency_strategy),
         affinity_key=needs.affinity_key,
         affinity_wait_ms=needs.affinity_wait_ms,
+        exclusive=needs.exclusive,
     )
 
 

@@ -20,6 +20,7 @@ from coord.core.tasks.holding import holding_pause
 from coord.core.tasks.lifecycle.ending import cancel
 from coord.core.tasks.mail import mailbox_in
 from coord.core.tasks.pinning import loosen
+from coord.core.tasks.queues.exclusion import change_gate, is_at_wrong_gate
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import LastAttempt, Lease, Task, Wait
 from coord.core.tasks.states import READY, SUSPENDED
@@ -51,7 +52,8 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
     if ctx.level >= STALE_PARKING_LEVEL:
         task.parked = False
     tables.mail.suspended(task)
-    if tables.locks.blocks.rows.size and not wait.ends_at_ms:
+    has_holders = tables.key_holders and task.serial in tables.family.children
+    if (tables.locks.blocks.rows.size or has_holders) and not wait.ends_at_ms:
         tables.locks.blocks.review((task.serial, 0))  # it may complete a deadlock
     if tables.family.controls.covered.size:
         review_waiters(ctx, tables, task.serial)
@@ -63,6 +65,8 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
 
 def is_halted(tables: TaskTables, task: Task) -> bool:
     """Return whether a ready task is withheld from all workers."""
+    if task.needs is not None and task.needs.hold_limit > 1 and is_at_wrong_gate(tables, task):
+        return True
     if tables.family.controls.pauses.size and holding_pause(tables, task):
         return True
     if tables.family.controls.kept.size and keeper_ahead(tables, task):
@@ -93,6 +97,8 @@ def halt(ctx: Context, tables: TaskTables, task: Task) -> None:
         _park(ctx, tables, queue, tables.tasks.edit(task.serial))
     elif task.state is READY and (holding_pause(tables, task) or keeper_ahead(tables, task)):
         requeue(ctx, tables, queue, tables.tasks.edit(task.serial), 0)
+    elif is_at_wrong_gate(tables, task):
+        change_gate(ctx, tables, task.serial)
 
 
 def stop_task(ctx: Context, tables: TaskTables, task: Task) -> None:

@@ -38,9 +38,7 @@ from coord.core.tasks.errors import task_finished, task_not_found, task_replaced
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedAck
 from coord.core.tasks.lifecycle.admitting import Submitted, admit
-from coord.core.tasks.lifecycle.creation import (
-    MAX_REPLACED,
-)
+from coord.core.tasks.lifecycle.creation import MAX_REPLACED, rival_type
 from coord.core.tasks.lifecycle.debouncing import merged_into
 from coord.core.tasks.lifecycle.ending import abandon, cancel, may_abandon
 from coord.core.tasks.lifecycle.gangs import validate_gang
@@ -168,7 +166,8 @@ def _keys_cost(state: State, namespace: str, command: SubmitTasks) -> int:
             queue = state.queues.get((namespace, spec.queue))
             count += 1
             if queue is not None:
-                waiting += len(queue.keyed.waiting.get(needs.concurrency_key, ()))
+                kind = rival_type(state.level, spec.type)
+                waiting += queue.keyed.count_waiting(needs.concurrency_key, kind)
     strategies = count * _STRATEGY_US + min(waiting, MAX_REPLACED) * _CANCEL_US
     return affinity * _AFFINITY_US + strategies + limited * LIMIT_KEY_US + cached + debounced
 
@@ -185,9 +184,9 @@ def _settle_submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> No
         if spec.idempotency_key in queue.known_keys:
             settle_task(ctx, tables, queue.known_keys[spec.idempotency_key])
         if needs is not None and needs.concurrency_strategy:
-            key = needs.concurrency_key
-            if queue.keyed.count(key):
-                settle_task(ctx, tables, queue.keyed.oldest(key))
+            key, kind = needs.concurrency_key, rival_type(ctx.level, spec.type)
+            if queue.keyed.count(key, kind):
+                settle_task(ctx, tables, queue.keyed.oldest(key, kind))
 
 
 def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Submitted:

@@ -19,6 +19,7 @@ from coord.core.base.levels import (
     CACHE_SCOPES_LEVEL,
     CLEANUP_DELAY_LEVEL,
     EARLY_TASKS_LEVEL,
+    EXCLUSIVE_KEYS_LEVEL,
     EXCLUSIVE_TYPES_LEVEL,
     FOLLOW_CODE_LEVEL,
     TYPE_HANDLERS_LEVEL,
@@ -45,6 +46,7 @@ from coord.core.tasks.declared.records import (
 )
 from coord.core.tasks.declared.state import DECLARATION, Declarations, DeclarerKey, precedence
 from coord.core.tasks.declared.validation import check_type
+from coord.core.tasks.legacy import clear_exclusive, cleared
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.tables import TaskTables
 
@@ -346,6 +348,13 @@ def _without_cleanup_delay(command: DeclareTaskTypes) -> None:
     )
 
 
+def _without_exclusive_keys(command: DeclareTaskTypes) -> None:
+    types = command.types
+    command.types = tuple(
+        [one._replace(options=cleared(clear_exclusive, one.options)) for one in types]
+    )
+
+
 def _without_mentions(command: DeclareTaskTypes) -> None:
     command.application, command.schedules, command.limits = "", (), ()
 
@@ -366,6 +375,7 @@ DECLARE: Final = CommandSpec(
     trims=(
         Trim(TYPE_HANDLERS_LEVEL, _without_definitions, optional=True),
         Trim(CLEANUP_DELAY_LEVEL, _without_cleanup_delay),
+        Trim(EXCLUSIVE_KEYS_LEVEL, _without_exclusive_keys, optional=True),
         Trim(FOLLOW_CODE_LEVEL, _without_mentions, optional=True),
         Trim(CACHE_SCOPES_LEVEL, _without_sources, optional=True),
         Trim(EXCLUSIVE_TYPES_LEVEL, _without_exclusion, optional=True),

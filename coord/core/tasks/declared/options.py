@@ -187,7 +187,9 @@ def _merged_needs(own: Needs, base: Needs, rates: dict[str, int]) -> Needs | Non
         limits=tuple(sorted((rates | dict(declared.limits + asked.limits)).items())),
     )
     pairs: list[Any] = [mine or theirs for mine, theirs in zip(own, base, strict=True)]
-    return with_demands(Needs(*pairs), demands)
+    # The flag is part of the strategy, so a task that has its own key has decided it too.
+    exclusive = (own if own.concurrency_limit else base).exclusive
+    return with_demands(Needs(*pairs)._replace(exclusive=exclusive), demands)
 
 
 def _check_rights(ctx: Context, spec: TaskSpec) -> Rejected | None:
@@ -233,6 +235,7 @@ def with_keys_of(
     if CONCURRENCY in values and not needs.concurrency_key:
         limit, strategy = rules.concurrency_limit, rules.concurrency_strategy
         needs = needs._replace(concurrency_limit=limit, concurrency_strategy=strategy)
+        needs = needs._replace(exclusive=rules.exclusive)
     labels = {name: text for name, text in spec.labels.items() if LABEL + name not in values}
     return with_values(replace(spec, needs=needs, labels=labels), values)
 

@@ -3,18 +3,18 @@
 The strategy of a concurrency key applies when a task is created. A key is *in use* while as many of
 its tasks are unfinished as may run at a time, whether they run or wait. Then a new task waits, is
 cancelled, or cancels the oldest one. With `REPLACE`, it replaces all that wait, whether the key is
-in use or not. Tasks that return later (retries, lost leases, redrives) only ever wait. For ordered
-keys, see `coord.core.tasks.queues.turns`."""
+in use or not. Only tasks of its own type count and are cancelled. Tasks that return later (retries,
+lost leases, redrives) only ever wait. For ordered keys, see `coord.core.tasks.queues.turns`."""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.levels import (
     EARLY_TASKS_LEVEL,
+    EXCLUSIVE_KEYS_LEVEL,
     HEDGE_WINNER_LEVEL,
     KEY_BEFORE_CACHE_LEVEL,
     LOST_LEASES_LEVEL,
@@ -209,6 +209,11 @@ def replaced_by_each(submitted: int) -> int:
     return max(1, MAX_REPLACED // submitted)
 
 
+def rival_type(level: int, kind: str) -> str | None:
+    """Return the type of the tasks that a strategy counts and cancels; None for all types."""
+    return kind if level >= EXCLUSIVE_KEYS_LEVEL else None
+
+
 def _enter_by_strategy(
     ctx: Context,
     tables: TaskTables,
@@ -221,18 +226,19 @@ def _enter_by_strategy(
     """Add a new task to its queue and cancel the tasks that it supersedes, or cancel the new task.
     It replaces at most `replaced` waiting tasks, oldest first."""
     strategy, keyed, key = needs.concurrency_strategy, queue.keyed, needs.concurrency_key
-    is_in_use = keyed.count(key) >= needs.concurrency_limit
+    kind = rival_type(ctx.level, task.type)
+    is_in_use = keyed.count(key, kind) >= needs.concurrency_limit
     if strategy == _CANCEL_NEWEST and is_in_use:
-        note_cause(ctx, task, Cause.KEY_IN_USE, keyed.oldest(key))
+        note_cause(ctx, task, Cause.KEY_IN_USE, keyed.oldest(key, kind))
         enter_finished(ctx, tables, queue, task, CANCELLED)
         return
     leaving: list[int] = []
     if strategy in ORDERED:
         join_line(ctx, tables, queue, task)
     elif strategy == _REPLACE:
-        leaving = list(islice(keyed.waiting.get(key, ()), replaced))
+        leaving = keyed.first_waiting(key, kind, replaced)
     elif strategy == _CANCEL_OLDEST and is_in_use:
-        leaving = [keyed.oldest(key)]
+        leaving = [keyed.oldest(key, kind)]
     wait_or_ready(ctx, tables, queue, task, ready_at_ms)
     for serial in leaving:
         if serial > task.serial:  # it has got its key late, and must not cancel newer work

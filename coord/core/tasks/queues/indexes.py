@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from heapq import merge
+from itertools import islice
 from typing import Final
 
 from coord.core.base.lines import Lines
@@ -16,6 +18,8 @@ _TOTALS: Final = 12
 # Each bucket of `StartTimes.totals` but the last counts waits below one of these: 4 ms to 70 min.
 WAIT_BOUNDS_MS: Final[tuple[int, ...]] = tuple([4**power for power in range(1, _TOTALS)])
 
+_ByType = dict[str, dict[str, Serials]]  # by task type, and then by concurrency key
+
 
 class KeyedTasks:
     """The unfinished tasks that have needs: their number by kind, and the serials of those with a
@@ -26,8 +30,8 @@ class KeyedTasks:
     def __init__(self) -> None:
         # The scheduling classes that claims may have to look at one by one, now or later.
         self.kinds: dict[ClassKey, int] = {}
-        self.running: dict[str, Serials] = {}
-        self.waiting: dict[str, Serials] = {}
+        self.running: _ByType = {}
+        self.waiting: _ByType = {}
         self.lines: Lines[tuple[str, int]] = Lines()  # see `coord.core.tasks.queues.turns`
         self.bursts: dict[str, Serials] = {}  # see `coord.core.tasks.lifecycle.debouncing`
 
@@ -39,20 +43,30 @@ class KeyedTasks:
         """Remove such a task."""
         _remove(self.bursts, burst_name(kind, needs, user), serial)
 
-    def count(self, key: str) -> int:
-        """Return the number of unfinished tasks with a key."""
-        return len(self.running.get(key, ())) + len(self.waiting.get(key, ()))
+    def count(self, key: str, kind: str | None) -> int:
+        """Return the number of unfinished tasks with a key and a type. None means any type."""
+        return sum(map(len, _find(self.running, key, kind))) + self.count_waiting(key, kind)
 
-    def oldest(self, key: str) -> int:
+    def count_waiting(self, key: str, kind: str | None) -> int:
+        """Return how many of them do not run."""
+        return sum(map(len, _find(self.waiting, key, kind)))
+
+    def first_waiting(self, key: str, kind: str | None, at_most: int) -> list[int]:
+        """Return the serials of the oldest tasks that do not run."""
+        return list(islice(merge(*_find(self.waiting, key, kind)), at_most))
+
+    def oldest(self, key: str, kind: str | None) -> int:
         """Return the serial of the unfinished task that was submitted first. The key has some."""
-        return min([next(iter(one[key])) for one in (self.running, self.waiting) if key in one])
+        found = _find(self.running, key, kind) + _find(self.waiting, key, kind)
+        return min([next(iter(serials)) for serials in found])
 
     def enter(self, kind: str, needs: Needs, serial: int, *, runs: bool) -> None:
         """Note a task that runs, or waits, from now on. `kind`: its type."""
         at = (kind, pinned_to(0, needs.demands))
         self.kinds[at] = self.kinds.get(at, 0) + 1
         if needs.concurrency_key:
-            _add(self.running if runs else self.waiting, needs.concurrency_key, serial)
+            index = self.running if runs else self.waiting
+            _add(index.setdefault(kind, {}), needs.concurrency_key, serial)
 
     def change_kind(self, kind: str, before: Needs | None, after: Needs | None) -> None:
         """Note that a task has other demands. Its keys stay."""
@@ -63,11 +77,11 @@ class KeyedTasks:
                 if not self.kinds[at]:
                     del self.kinds[at]
 
-    def start(self, needs: Needs, serial: int) -> None:
+    def start(self, kind: str, needs: Needs, serial: int) -> None:
         """Note that a task that waited runs."""
         if needs.concurrency_key:
-            _remove(self.waiting, needs.concurrency_key, serial)
-            _add(self.running, needs.concurrency_key, serial)
+            _remove_typed(self.waiting, kind, needs.concurrency_key, serial)
+            _add(self.running.setdefault(kind, {}), needs.concurrency_key, serial)
 
     def leave(self, kind: str, needs: Needs, serial: int, *, runs: bool) -> None:
         """Forget a task that runs, or waits, no more."""
@@ -78,12 +92,25 @@ class KeyedTasks:
         else:
             del self.kinds[at]
         if needs.concurrency_key:
-            _remove(self.running if runs else self.waiting, needs.concurrency_key, serial)
+            _remove_typed(
+                self.running if runs else self.waiting, kind, needs.concurrency_key, serial
+            )
 
 
 def burst_name(kind: str, needs: Needs, user: int) -> str:
     """Return the name of a debounced task's burst. No name contains a zero byte."""
     return "\0".join([kind, needs.fairness_key, needs.concurrency_key, str(user)])
+
+
+def _find(index: _ByType, key: str, kind: str | None) -> list[Serials]:
+    types = index.values() if kind is None else [index.get(kind, {})]
+    return [keys[key] for keys in types if key in keys]
+
+
+def _remove_typed(index: _ByType, kind: str, key: str, serial: int) -> None:
+    _remove(index[kind], key, serial)
+    if not index[kind]:
+        del index[kind]
 
 
 def _add(index: dict[str, Serials], key: str, serial: int) -> None:

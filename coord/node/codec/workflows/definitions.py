@@ -7,7 +7,11 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from coord.core.base.levels import CLEANUP_DELAY_LEVEL, DEFINITION_FIELDS_LEVEL
+from coord.core.base.levels import (
+    CLEANUP_DELAY_LEVEL,
+    DEFINITION_FIELDS_LEVEL,
+    EXCLUSIVE_KEYS_LEVEL,
+)
 from coord.core.base.values import Read
 from coord.core.tasks.flows import Commit, CommittedAck, CommittedItem, CommittedSignal
 from coord.core.workflows.definitions.model import (
@@ -40,7 +44,11 @@ from coord.workflow.digest import canonical_bytes, digest_of_bytes
 
 _MAX_DEPTH: Final = 50  # of messages in messages; more are refused before they are looked at
 # In every message of a definition.
-_FIRST_FIELD_OF_LEVEL: Final = {DEFINITION_FIELDS_LEVEL: 100, CLEANUP_DELAY_LEVEL: 300}
+_FIRST_FIELD_OF_LEVEL: Final = {
+    DEFINITION_FIELDS_LEVEL: 100,
+    CLEANUP_DELAY_LEVEL: 300,
+    EXCLUSIVE_KEYS_LEVEL: 400,
+}
 _ARGUMENTS: Final = {
     "node": ArgumentKind.NODE,
     "input": ArgumentKind.INPUT,

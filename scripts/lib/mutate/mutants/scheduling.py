@@ -21,8 +21,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "strategy-cancels-while-the-key-has-room",
         "coord/core/tasks/lifecycle/creation.py",
-        "keyed.count(key) >= needs.concurrency_limit",
-        "keyed.count(key) > 0",
+        "keyed.count(key, kind) >= needs.concurrency_limit",
+        "keyed.count(key, kind) > 0",
         _SCENARIOS,
     ),
     mutant(
