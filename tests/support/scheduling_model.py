@@ -303,6 +303,7 @@ class SlowScheduler:
             serial
             for serial, one in (self.ready | self.later | running).items()
             if needs.concurrency_key
+            and one.type == task.type
             and (one.queue, one.needs.concurrency_key) == (task.queue, needs.concurrency_key)
         )
         is_full = len(same_key) >= needs.concurrency_limit

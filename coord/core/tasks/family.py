@@ -63,7 +63,7 @@ class JobKind(IntEnum):
     RELEASE = 3  # stop keeping the children
     AWAIT = 4  # make a first cleanup wait for the descendants that already exist
     ABANDON = 5  # trigger the cleanups of dead descendants
-    SHARE_KEY = 8  # let ready descendants use the exclusive key that a retried task has taken
+    SHARE_KEY = 12  # let ready descendants use the exclusive key that a retried task has taken
 
 
 class FamilyJob(NamedTuple):

@@ -74,6 +74,7 @@ WORDS = {"on_exhausted": "pause", "concurrency_strategy": "cancel-oldest", "payl
 _OTHERS = {one.name for one in pb.TaskSpec.DESCRIPTOR.fields} - {"queue", "payload", "needs"}
 _REQUIREMENTS = {"requirements": "requires"}
 _NEEDS = {_REQUIREMENTS.get(one.name, one.name) for one in scheduling_pb2.Needs.DESCRIPTOR.fields}
+_NEEDS -= {"exclusive"}  # it follows from the limit and the strategy
 IN_THE_MESSAGE = _OTHERS | _NEEDS
 
 

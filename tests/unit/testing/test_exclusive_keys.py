@@ -109,7 +109,7 @@ async def test_explain_names_the_holder_and_a_delayed_task_holds_nothing(
     await cluster.advance(seconds=5)
     checked_state(cluster)
     (blocker,) = (await cluster.client.tasks.explain(second.task_id)).blocked_by
-    assert blocker.why == f"concurrency key 'ada' is held by {first.task_id}, which is suspended"
+    assert (blocker.name, blocker.unblocks_when) == ("ada", f"{first.task_id} finishes")
     await first.cancel()
     await second.result()
     assert bank.balance == 5
