@@ -212,6 +212,25 @@ describe("runs", { concurrency: true }, () => {
 });
 
 describe("locks and keys", { concurrency: true }, () => {
+  for (const concurrencyStrategy of [undefined, "queue"]) {
+    it(`${concurrencyStrategy ? "releases" : "holds"} a concurrency key during a wait`, async () => {
+      const [options, seen] = [{ concurrencyKey: randomUUID(), concurrencyStrategy }, []];
+      let signal;
+      const first = await start(async (ctx) => {
+        signal = ctx.abortSignal;
+        await ctx.waitFor("go");
+        seen.push("first");
+      }, options);
+      await aborted(await until(() => signal));
+      const second = await start(async () => void seen.push("second"), options);
+      if (concurrencyStrategy) await second.result();
+      else await assert.rejects(second.result({ timeoutMs: 300 }), TimeoutError);
+      await first.signal("go");
+      await Promise.all([first.result(), second.result()]);
+      assert.deepEqual(seen, concurrencyStrategy ? ["second", "first"] : ["first", "second"]);
+    });
+  }
+
   it("fences the writes of an earlier holder", async () => {
     const name = randomUUID();
     const first = await client.lock(name);

@@ -5,7 +5,7 @@ A digest covers the meaning of a command rather than its bytes, because librarie
 messages differently. It follows from the names and values of the fields, at any depth:
 
 - A field that has its default value is left out, so adding a field changes no stored digest.
-- A field declared with `field(hash=False)`, or listed in a named tuple's `UNHASHED`, is left out.
+- A field declared with `field(hash=False)`, or listed in a named tuple's `unhashed`, is left out.
   A caller may change it in a retry.
 - Renaming a class or a field, or changing a default, changes stored digests. Do not do it.
 
@@ -127,7 +127,7 @@ def _mixer_of(kind: Any) -> Mix:
 def _hashed_fields(kind: Any) -> dict[str, Any]:
     """Return the default of each field that counts, or MISSING for a required field."""
     if issubclass(kind, tuple):
-        names = [name for name in kind._fields if name not in getattr(kind, "UNHASHED", ())]
+        names = [name for name in kind._fields if name not in getattr(kind, "unhashed", tuple)()]
         return {name: kind._field_defaults.get(name, MISSING) for name in names}
     return {
         one.name: one.default if one.default_factory is MISSING else one.default_factory()

@@ -110,8 +110,10 @@ class Needs(NamedTuple):
     exclusive: bool = False
     hold_limit: int = 0
 
-    # A client may repeat a submit that it first made before it, or the cluster, was upgraded.
-    UNHASHED = ("exclusive",)  # type: ignore[misc]
+    @staticmethod
+    def unhashed() -> tuple[str, ...]:
+        """Return the fields that digests leave out: a submit may be repeated after an upgrade."""
+        return ("exclusive",)
 
 
 def hold_name(key: str) -> str:

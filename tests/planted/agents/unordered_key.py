@@ -1,4 +1,4 @@
-"""A concurrency key is expected to keep updates in order, but one can overtake a retry."""
+"""The strategy `queue` is expected to keep updates in order, but one can overtake a retry."""
 
 from agentnode import Agent, Concurrency, Context, key
 from tests.planted.services import Service, post_once
@@ -7,7 +7,7 @@ mistaken, corrected = Agent(), Agent()
 crm = Service()
 
 
-@mistaken.task(concurrency=Concurrency(key("customer")))
+@mistaken.task(concurrency=Concurrency(key("customer"), strategy="queue"))
 async def move(ctx: Context, customer: str, city: str) -> None:
     await post_once(ctx, crm, city, key="address")
 

@@ -245,9 +245,10 @@ async def test_a_key_waits_for_cleanups(strategy):
 
 async def test_a_key_waits_for_the_cleanups_of_a_cancelled_child():
     async with running() as cluster:
-        await keyed(delegate).submit("a")
+        first = await keyed(delegate).submit("a")
         await after(cluster, 5)
-        await keyed(rent, "cancel_oldest").submit("b")
+        await keyed(rent, "ordered").submit("b")
+        await first.cancel()
         assert await after(cluster, 140) == IN_TURN
 
 
