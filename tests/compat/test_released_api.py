@@ -27,6 +27,7 @@ INTENDED = [
     "agentnode.handler.registry:Handler: attributes lack strict",
     "agentnode.hosting.agent:Agent: the default of strict was False, is True",
     "agentnode.hosting.agent:Agent.serve: the default of pin_releases was False, is None",
+    "agentnode.sdk.options:Concurrency: the default of strategy was 0, is None",
 ]
 
 

@@ -247,8 +247,8 @@ async def test_a_key_waits_for_the_cleanups_of_a_cancelled_child():
     async with running() as cluster:
         first = await keyed(delegate).submit("a")
         await after(cluster, 5)
-        await keyed(rent, "ordered").submit("b")
         await first.cancel()
+        await keyed(rent).submit("b")
         assert await after(cluster, 140) == IN_TURN
 
 

@@ -77,7 +77,7 @@ class Model:
 
     @property
     def busy(self):
-        return self.overlap != Overlap.ALLOW and len(self.runs) - 1 in self.open
+        return self.overlap != Overlap.ALLOW and bool(self.open)
 
     def start(self, due, *, backfill=False):
         self.open[len(self.runs)] = backfill
@@ -91,9 +91,9 @@ class Model:
     def settle(self):
         overdue = self.overdue
         for due in overdue:
-            if self.busy and (self.overlap == Overlap.QUEUE or self.open[len(self.runs) - 1]):
+            if self.busy and (self.overlap == Overlap.QUEUE or self.open[max(self.open)]):
                 break
-            self.handled, is_latest = due, due == overdue[-1]
+            is_latest = due == overdue[-1]
             if self.now - due > self.catch_up_ms:
                 self.missed += 1
             elif (self.overlap == Overlap.SKIP and self.busy) or (
@@ -101,9 +101,12 @@ class Model:
             ):
                 self.skipped += 1
             else:
-                if self.busy:
-                    del self.open[len(self.runs) - 1]
+                while self.busy and not self.open[max(self.open)]:
+                    del self.open[max(self.open)]
+                if self.busy:  # with a run of a backfill
+                    break
                 self.start(due)
+            self.handled = due
         while self.backfill and not self.backfill_held and not self.busy:
             self.start(self.backfill.pop(0), backfill=True)
 
