@@ -92,7 +92,10 @@ class ScheduleTables:
         """Record a new run, and keep the unfinished ones for a policy that forbids overlaps. Of a
         long backlog, those that are likely to end last stay: the oldest and the newest."""
         if ctx.level >= OPEN_RUNS_LEVEL:
-            older = list(filter(self._is_open, schedule.runs))
+            # Only the latest run of a backfill makes regular due times wait under every policy.
+            older = [
+                one._replace(is_backfill=False) for one in filter(self._is_open, schedule.runs)
+            ]
             if len(older) > _MAX_OLDER_RUNS:
                 del older[_MAX_OLDER_RUNS // 2]
             schedule.older_runs = tuple(older)

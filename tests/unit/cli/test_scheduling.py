@@ -24,10 +24,12 @@ from coord.client import (
     SessionInfo,
     SubmittedTask,
     TaskExplanation,
+    TaskSpec,
     TaskState,
     WorkerExplanation,
     WorkerInfo,
 )
+from coord.client.tasks.needs import is_exclusive
 from coord.client.transport.errors import NotFoundError, SessionExpiredError
 from tests.support.cli import Cli, make_task
 
@@ -319,6 +321,15 @@ def test_a_task_shows_what_it_needs(cli: Cli) -> None:
     cli.client.replies["tasks.get"] = replace(task, spec=replace(spec, concurrency_limit=3))
     assert cli("task", "get", "t1", "-o", "json").json["limits"] == {"x": 2}
     assert "3 at a time for key k (queue)" in cli("task", "get", "t1").out
+
+
+@pytest.mark.parametrize("flags", [(), ("--concurrency-strategy", "queue")])
+def test_a_key_is_exclusive_without_a_strategy(cli: Cli, flags: tuple[str, ...]) -> None:
+    cli.client.replies["tasks.submit"] = SubmittedTask("t1", 1, False)
+    cli("task", "submit", "--queue", "q", "--concurrency-key", "k", *flags)
+    options = next(one for one in cli.client.calls if one[0] == "tasks.submit")[2]
+    given = {name: value for name, value in options.items() if name.startswith("concurrency")}
+    assert is_exclusive(TaskSpec("q", **given)) == (not flags)
 
 
 def test_how_far_workers_keep_up(cli: Cli) -> None:

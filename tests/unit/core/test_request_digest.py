@@ -134,6 +134,7 @@ def others(value: Any) -> list[Any]:
             value._replace(**{name: variant})
             for name, part in zip(value._fields, value, strict=True)
             if name != "rejections"  # only the cluster sets them
+            and name not in getattr(value, "unhashed", tuple)()
             for variant in others(part)
         ]
     if isinstance(value, tuple) and value and isinstance(value[0], tuple):

@@ -91,9 +91,9 @@ class Model:
     def settle(self):
         overdue = self.overdue
         for due in overdue:
-            if self.busy and (self.overlap == Overlap.QUEUE or self.open[max(self.open)]):
+            if self.busy and (self.overlap == Overlap.QUEUE or self.open.get(len(self.runs) - 1)):
                 break
-            is_latest = due == overdue[-1]
+            self.handled, is_latest = due, due == overdue[-1]
             if self.now - due > self.catch_up_ms:
                 self.missed += 1
             elif (self.overlap == Overlap.SKIP and self.busy) or (
@@ -101,12 +101,9 @@ class Model:
             ):
                 self.skipped += 1
             else:
-                while self.busy and not self.open[max(self.open)]:
-                    del self.open[max(self.open)]
-                if self.busy:  # with a run of a backfill
-                    break
+                if self.busy:
+                    self.open.clear()
                 self.start(due)
-            self.handled = due
         while self.backfill and not self.backfill_held and not self.busy:
             self.start(self.backfill.pop(0), backfill=True)
 
