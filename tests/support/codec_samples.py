@@ -1536,8 +1536,8 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
     first += DECLARER_FIELDS
     holding = task_pb2.SubmitRequest(header=HEADER)
-    holding.tasks.add(queue="q", needs=scheduling_pb2.Needs(concurrency_key="k", exclusive=True))
-    held = TaskSpec("q", b"", needs=Needs(concurrency_key="k", exclusive=True))
+    holding.tasks.add(queue="q", needs=scheduling_pb2.Needs(limits={"api": 1}, exclusive=True))
+    held = TaskSpec("q", b"", needs=Needs(Demands(limits=(("api", 1),)), exclusive=True))
     first += [(K.SUBMIT_TASKS, holding, SubmitTasks([held]))]
     returned = task_pb2.ReleaseRequest(header=HEADER)
     returned.items.add(task_id="t1", fencing_token=2, cause="PAYLOAD")
