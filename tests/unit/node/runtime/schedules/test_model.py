@@ -77,7 +77,7 @@ class Model:
 
     @property
     def busy(self):
-        return self.overlap != Overlap.ALLOW and len(self.runs) - 1 in self.open
+        return self.overlap != Overlap.ALLOW and bool(self.open)
 
     def start(self, due, *, backfill=False):
         self.open[len(self.runs)] = backfill
@@ -91,7 +91,7 @@ class Model:
     def settle(self):
         overdue = self.overdue
         for due in overdue:
-            if self.busy and (self.overlap == Overlap.QUEUE or self.open[len(self.runs) - 1]):
+            if self.busy and (self.overlap == Overlap.QUEUE or self.open.get(len(self.runs) - 1)):
                 break
             self.handled, is_latest = due, due == overdue[-1]
             if self.now - due > self.catch_up_ms:
@@ -102,7 +102,7 @@ class Model:
                 self.skipped += 1
             else:
                 if self.busy:
-                    del self.open[len(self.runs) - 1]
+                    self.open.clear()
                 self.start(due)
         while self.backfill and not self.backfill_held and not self.busy:
             self.start(self.backfill.pop(0), backfill=True)
