@@ -49,7 +49,7 @@ from agentnode.workspace.blocks import Opened as Opened  # noqa: PLC0414
 from agentnode.workspace.blocks import blocks_around
 from agentnode.workspace.files import Files
 from coord.client import Client
-from coord.common.journal_keys import ASIDE_KEY
+from coord.common.journal_keys import ASIDE_KEY, RESOLVED_KEY
 
 
 def recorded_steps(ctx: BaseContext) -> Iterator[tuple[str, bytes]]:
@@ -271,9 +271,30 @@ def answer_for(ctx: BaseContext, is_own: Callable[[str], bool]) -> None:
     ctx._run.rules.excuse_waits(is_own)
 
 
-def ask_person(ctx: BaseContext, signal: str) -> None:
-    """Note that a person answers with this signal, so that waiting for it publishes an event."""
-    ctx._run.waits.questions.add(signal)
+def ask_person(ctx: BaseContext, signal: str, outdated: Sequence[str] = ()) -> None:
+    """Note that a person answers with this signal, so that waiting for it publishes an event. The
+    cluster refuses the `outdated` signals during that wait."""
+    ctx._run.waits.questions[signal] = outdated
+
+
+def was_asked(ctx: BaseContext, signal: str) -> bool:
+    """Return whether the handler has passed this signal to `ask_person`."""
+    return signal in ctx._run.waits.questions
+
+
+def is_first_question(ctx: BaseContext, name: str, question: str) -> bool:
+    """Note that the signal `name` is offered for a question, and return whether it can mean no
+    other. What a task has asked before a restart or a rewind is unknown."""
+    run = ctx._run
+    is_first = run.waits.first_questions.setdefault(name, question) == question
+    decisions = [one for one in run.history.notes if one.stored_key.startswith(RESOLVED_KEY)]
+    was_rewound = any(json.loads(one.outcome) == "rerun" for one in decisions)
+    return is_first and run.history.restart is None and not was_rewound
+
+
+def is_spared(ctx: BaseContext) -> bool:
+    """See `Run.is_spared`."""
+    return ctx._run.is_spared
 
 
 def was_parked(ctx: BaseContext, reason: str) -> bool:

@@ -98,7 +98,9 @@ class _Survey:
         elif reasons and not why.state.finished:
             approvals = await self._client.tasks.approvals(ref.id)
             for one in approvals:
-                command = command_line("coord task approve", ref.id, one.name)
+                command = command_line(
+                    "coord task approve", ref.id, one.name, ("--request", one.request_id)
+                )
                 self.waits[ref, one.request_id] = f"{ref} is waiting for approval: {command}"
             if not approvals and not (children and "WAITING" in reasons):
                 self.waits.setdefault(reasons, why.summary)
@@ -111,10 +113,9 @@ class _Survey:
         parts += [Ref("task", one) for node in nodes for one in reversed(node.task_ids)]
         for one in nodes:
             if one.kind == "approve":
-                command = command_line(
-                    "coord workflow decide", ref.id, one.name, ("--approve", True)
-                )
-                self.waits[ref, one.name] = f"{ref} is waiting for approval: {command}"
+                options = ("--request", one.request_id or None), ("--approve", True)
+                command = command_line("coord workflow decide", ref.id, one.name, *options)
+                self.waits[ref, command] = f"{ref} is waiting for approval: {command}"
         waiting = tuple(one.name for one in nodes if one.kind == "wait" or one.asks)
         if waiting or found.queued or found.state is WorkflowState.PAUSED:
             why = await self._client.workflows.explain(ref.id)

@@ -21,6 +21,7 @@ class QueueEvent(pydantic.BaseModel):
     An event of a workflow has no `task_id`. `name` is that of the approval, of the signal that
     answers an adapter's approval, or of the budget, and `key` is the budget's tenant. `outcome` is
     "approved", "rejected", "answered", "expired" or "cancelled", and `by` is who has decided.
+    Pass `request_id` to `decide`, so that the decision applies only to the announced request.
     """
 
     model_config = pydantic.ConfigDict(frozen=True, defer_build=True)
@@ -51,12 +52,13 @@ class QueueEvent(pydantic.BaseModel):
         is_pending = self.kind == "approval.pending"
         if self.kind == "budget.exhausted":
             return "limit", {"name": self.name, **({"search": self.key} if self.key else {})}
-        if is_pending and self.request_id:
-            return "review", {"task": self.task_id, "request": self.request_id}
+        request = {"request": self.request_id} if self.request_id else {}
+        if is_pending and request and self.task_id:
+            return "review", {"task": self.task_id, **request}
         if self.task_id:
             return "task", {"id": self.task_id}
         if is_pending:
-            return "approval", {"workflow": self.workflow_id, "node": self.name}
+            return "approval", {"workflow": self.workflow_id, "node": self.name, **request}
         return ("workflow", {"id": self.workflow_id}) if self.workflow_id else ("", {})
 
 

@@ -194,14 +194,23 @@ class WorkflowHandle(Generic[R]):
             )
 
     async def decide(
-        self, node: str, approve: bool = True, *, answer: Any = None, by: str = ""
+        self,
+        node: str,
+        approve: bool = True,
+        *,
+        answer: Any = None,
+        request_id: int = 0,
+        by: str = "",
     ) -> NodeState:
         """Approve or reject an `approve` node, and return its state, which stays open while more
         decisions are needed. `by` names the approver; a secured cluster uses the authenticated
-        user. The call fails if the approval is not open yet; see `wait_for_approval`."""
+        user. The call fails if the approval is not open yet; see `wait_for_approval`, whose result
+        has the `request_id`. That is required once a retry has opened the approval again."""
         workflows = await self._workflows()
         data = b"" if answer is None else to_message(answer)
-        return await workflows.decide(self.workflow_id, node, approve=approve, answer=data, by=by)
+        return await workflows.decide(
+            self.workflow_id, node, approve=approve, answer=data, request_id=request_id, by=by
+        )
 
     async def pause(self, reason: str = "") -> WorkflowState:
         """Pause the workflow. Running tasks continue, but no new node starts until `resume`."""

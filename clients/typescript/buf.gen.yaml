@@ -45,6 +45,7 @@ inputs:
       - coord.v1.Tasks.Submit
       - coord.v1.Tasks.Wait
       - coord.v1.Waits.DecideApproval
+      - coord.v1.Waits.ListApprovals
       - coord.v1.Waits.RequestApproval
       - coord.v1.Waits.Signal
       - coord.v1.Waits.Suspend

@@ -115,6 +115,7 @@ class WorkflowNode:
     decisions: Mapping[str, bool] = field(default_factory=dict)
     quorum: int = 0
     question: str = ""
+    request_id: int = 0  # of an approval's latest request, for `Workflows.decide`
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,6 +189,7 @@ class PendingDecision:
     approved_by: tuple[str, ...]
     cannot_decide: str = ""  # why the caller cannot decide; empty if it can
     answer_schema: str = ""  # the JSON Schema of the answer, if the caller can decide
+    request_id: int = 0  # of an approval's request, for `Workflows.decide`
 
 
 class StartedWorkflow(NamedTuple):

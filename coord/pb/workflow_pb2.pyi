@@ -476,7 +476,7 @@ class WorkflowPart(_message.Message):
     def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: _Optional[bool] = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: _Optional[bool] = ..., limits_around: _Optional[_Iterable[str]] = ..., is_handler: _Optional[bool] = ..., items_wanted: _Optional[bool] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkflowNode(_message.Message):
-    __slots__ = ("name", "state", "task_ids", "attempts", "facts", "error", "total", "done", "failed", "live", "workflow_id", "iteration", "after", "join", "kind", "added_by", "asks", "decisions", "quorum", "question")
+    __slots__ = ("name", "state", "task_ids", "attempts", "facts", "error", "total", "done", "failed", "live", "workflow_id", "iteration", "after", "join", "kind", "added_by", "asks", "decisions", "quorum", "question", "request_id")
     class FactsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -511,6 +511,7 @@ class WorkflowNode(_message.Message):
     DECISIONS_FIELD_NUMBER: _ClassVar[int]
     QUORUM_FIELD_NUMBER: _ClassVar[int]
     QUESTION_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: NodeState
     task_ids: _containers.RepeatedScalarFieldContainer[str]
@@ -531,7 +532,8 @@ class WorkflowNode(_message.Message):
     decisions: _containers.ScalarMap[str, bool]
     quorum: int
     question: str
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., task_ids: _Optional[_Iterable[str]] = ..., attempts: _Optional[int] = ..., facts: _Optional[_Mapping[str, FactValue]] = ..., error: _Optional[str] = ..., total: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., live: _Optional[int] = ..., workflow_id: _Optional[str] = ..., iteration: _Optional[int] = ..., after: _Optional[_Iterable[_Union[Edge, _Mapping]]] = ..., join: _Optional[int] = ..., kind: _Optional[str] = ..., added_by: _Optional[str] = ..., asks: _Optional[int] = ..., decisions: _Optional[_Mapping[str, bool]] = ..., quorum: _Optional[int] = ..., question: _Optional[str] = ...) -> None: ...
+    request_id: int
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., task_ids: _Optional[_Iterable[str]] = ..., attempts: _Optional[int] = ..., facts: _Optional[_Mapping[str, FactValue]] = ..., error: _Optional[str] = ..., total: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., live: _Optional[int] = ..., workflow_id: _Optional[str] = ..., iteration: _Optional[int] = ..., after: _Optional[_Iterable[_Union[Edge, _Mapping]]] = ..., join: _Optional[int] = ..., kind: _Optional[str] = ..., added_by: _Optional[str] = ..., asks: _Optional[int] = ..., decisions: _Optional[_Mapping[str, bool]] = ..., quorum: _Optional[int] = ..., question: _Optional[str] = ..., request_id: _Optional[int] = ...) -> None: ...
 
 class WorkflowInfo(_message.Message):
     __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "version", "no_result", "node_count", "nodes_ended", "handlers", "concurrency_key", "fairness_key", "queued", "blocks_key", "input", "forked_from", "forked_at", "resumes", "stuck", "trace_id")
@@ -950,20 +952,22 @@ class SignalWorkflowResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., existed: _Optional[bool] = ...) -> None: ...
 
 class DecideRequest(_message.Message):
-    __slots__ = ("header", "id", "node", "approve", "answer", "by")
+    __slots__ = ("header", "id", "node", "approve", "answer", "by", "request_id")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     APPROVE_FIELD_NUMBER: _ClassVar[int]
     ANSWER_FIELD_NUMBER: _ClassVar[int]
     BY_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     id: str
     node: str
     approve: bool
     answer: bytes
     by: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., approve: _Optional[bool] = ..., answer: _Optional[bytes] = ..., by: _Optional[str] = ...) -> None: ...
+    request_id: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., approve: _Optional[bool] = ..., answer: _Optional[bytes] = ..., by: _Optional[str] = ..., request_id: _Optional[int] = ...) -> None: ...
 
 class DecideResponse(_message.Message):
     __slots__ = ("header", "state")
@@ -1109,7 +1113,7 @@ class ListApprovalsRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ..., decidable: _Optional[bool] = ..., workflow_id: _Optional[str] = ...) -> None: ...
 
 class PendingDecision(_message.Message):
-    __slots__ = ("workflow_id", "name", "node", "kind", "question", "since_unix_ms", "due_unix_ms", "roles", "quorum", "approved_by", "cannot_decide", "answer_schema")
+    __slots__ = ("workflow_id", "name", "node", "kind", "question", "since_unix_ms", "due_unix_ms", "roles", "quorum", "approved_by", "request_id", "cannot_decide", "answer_schema")
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -1120,6 +1124,7 @@ class PendingDecision(_message.Message):
     ROLES_FIELD_NUMBER: _ClassVar[int]
     QUORUM_FIELD_NUMBER: _ClassVar[int]
     APPROVED_BY_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     CANNOT_DECIDE_FIELD_NUMBER: _ClassVar[int]
     ANSWER_SCHEMA_FIELD_NUMBER: _ClassVar[int]
     workflow_id: str
@@ -1132,9 +1137,10 @@ class PendingDecision(_message.Message):
     roles: _containers.RepeatedScalarFieldContainer[str]
     quorum: int
     approved_by: _containers.RepeatedScalarFieldContainer[str]
+    request_id: int
     cannot_decide: str
     answer_schema: str
-    def __init__(self, workflow_id: _Optional[str] = ..., name: _Optional[str] = ..., node: _Optional[str] = ..., kind: _Optional[str] = ..., question: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., due_unix_ms: _Optional[int] = ..., roles: _Optional[_Iterable[str]] = ..., quorum: _Optional[int] = ..., approved_by: _Optional[_Iterable[str]] = ..., cannot_decide: _Optional[str] = ..., answer_schema: _Optional[str] = ...) -> None: ...
+    def __init__(self, workflow_id: _Optional[str] = ..., name: _Optional[str] = ..., node: _Optional[str] = ..., kind: _Optional[str] = ..., question: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., due_unix_ms: _Optional[int] = ..., roles: _Optional[_Iterable[str]] = ..., quorum: _Optional[int] = ..., approved_by: _Optional[_Iterable[str]] = ..., request_id: _Optional[int] = ..., cannot_decide: _Optional[str] = ..., answer_schema: _Optional[str] = ...) -> None: ...
 
 class ListApprovalsResponse(_message.Message):
     __slots__ = ("header", "pending", "next_revision", "next_place", "knows_filters")

@@ -39,6 +39,7 @@ from coord.common import clock
 _NO_SIGNAL: Final = ("agentnode.no-signal",)  # looking for it records a timeout
 _MAX_NAMES: Final = 16
 _QUESTION: Final = "$question:"  # see `coord.core.events.of_tasks`
+_OUTDATED: Final = "$outdated:"  # see `coord.core.tasks.mail`
 _POLL_S: Final = (0.05, 2.0)  # a tenth of the time waited so far, within these bounds
 _FEW_WAITS: Final = 16
 
@@ -177,7 +178,9 @@ class Waits:
         self._since_s = 0.0
         self._warned: set[str] = set()
         self.cancelling = 0  # waits whose cancellation is being recorded
-        self.questions: set[str] = set()  # signals with which a person answers an adapter
+        # The signals with which a person answers an adapter, each with those to refuse meanwhile.
+        self.questions: dict[str, Sequence[str]] = {}
+        self.first_questions: dict[str, str] = {}  # by a signal that answers without naming one
 
     def now_ms(self) -> float:
         """Return an estimate of cluster time that is never ahead of it."""
@@ -504,7 +507,7 @@ class Waits:
                 is_suspended = await self._journal.in_order(partial(self._request, request)) is None
             elif is_shared:
                 length = self._journal.length_read
-                request = Suspension("", self._marked(names[:_MAX_NAMES]), left_ms, keeps, length)
+                request = Suspension("", self._marked(names)[:_MAX_NAMES], left_ms, keeps, length)
                 is_suspended = await self._request(request) is None
             else:
                 wait = min(waits, key=_deadline_ms)
@@ -512,7 +515,8 @@ class Waits:
                 request = Suspension(wait.slot.key, signals, left_ms, keeps)
                 is_suspended = await self._ask(wait, request)
             if is_suspended:
-                plain = [name.removeprefix(_QUESTION) for name in request.signals]
+                awaited = [name for name in request.signals if not name.startswith(_OUTDATED)]
+                plain = [name.removeprefix(_QUESTION) for name in awaited]
                 waits_for = " or ".join(dict.fromkeys(plain)) or f"{left_ms} ms"
         finally:
             self._handler.release_calls(waits_for)
@@ -544,10 +548,11 @@ class Waits:
 
     def _marked(self, names: Sequence[str], *, only: bool = False) -> list[str]:
         """Mark the signals that answer `questions`, so that the queue publishes their events. With
-        `only`, leave out the others."""
+        `only`, leave out the others. The signals that the cluster is to refuse come last."""
         asked = self.questions
         names = [name for name in names if name in asked or not only]
-        return [_QUESTION + name if name in asked else name for name in names]
+        outdated = dict.fromkeys(_OUTDATED + one for name in names for one in asked.get(name, ()))
+        return [*(_QUESTION + name if name in asked else name for name in names), *outdated]
 
     def _warn(self, text: str) -> None:
         if text not in self._warned:

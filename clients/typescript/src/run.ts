@@ -10,7 +10,14 @@ import { checkOptions, duration, fromJson, toJson } from "./values.js";
 
 const POLL_MS = 10_000;
 
-/** If a later submit replaces a debounced task, all methods but `decide` reach its successor. */
+/** A call of `ctx.approve` that waits for a decision. `summary` is the beginning of its content. */
+export interface PendingApproval {
+  name: string;
+  requestId: bigint;
+  summary: string;
+}
+
+/** If a later submit replaces a debounced task, all methods but `approvals` and `decide` reach its successor. */
 export class Run<Out = unknown> {
   readonly id: string;
   readonly #sessions: Sessions;
@@ -40,7 +47,19 @@ export class Run<Out = unknown> {
     await this.#sessions.write(pb.Waits.method.signal, { ...request, followReplaced: true });
   }
 
-  /** Decides a pending approval. With `requestId`, only the request that the person saw. */
+  /** Returns the task's pending requests for approval, newest first. */
+  async approvals(): Promise<PendingApproval[]> {
+    const found: PendingApproval[] = [];
+    let next = { nextRevision: 0n, nextEntry: 0n };
+    do {
+      const page = await this.#sessions.transport.call(pb.Waits.method.listApprovals, { taskId: this.id, ...next });
+      found.push(...page.pending.map(({ name, requestId, summary }) => ({ name, requestId, summary })));
+      next = { nextRevision: page.nextRevision, nextEntry: page.nextEntry };
+    } while (next.nextRevision);
+    return found;
+  }
+
+  /** Decides a pending approval. From the second request of a name on, it needs the `requestId` that the person saw. */
   async decide(
     name: string,
     decision: { approved: boolean; by?: string; reason?: string; requestId?: bigint },

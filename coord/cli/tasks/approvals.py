@@ -37,8 +37,8 @@ Request = Annotated[
         "--request",
         low=1,
         high=AMOUNT,
-        help="Id of the request that you reviewed, so that a newer one is not decided instead.",
-        show_default="the pending one",
+        help="Id of the request that you reviewed. Required if the name was requested before.",
+        show_default="the first request",
     ),
 ]
 By = Annotated[

@@ -12,6 +12,7 @@ import typer
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note
 from coord.cli.remote import Remote
+from coord.cli.tasks.approvals import Request
 from coord.cli.tasks.wait import LONGEST_WAIT_MS
 from coord.cli.values import json_argument, json_list_argument
 from coord.cli.workflows.facts import facts_with_floats
@@ -104,6 +105,7 @@ async def decide(
             show_default="none",
         ),
     ] = "",
+    request: Request = None,
     by: Annotated[
         str,
         typer.Option(
@@ -117,7 +119,9 @@ async def decide(
         bool, typer.Option("--wait", help="If the approval is not open yet, wait until it is.")
     ] = False,
 ) -> None:
-    """Approve or reject a pending approval."""
+    """Approve or reject a pending approval.
+
+    `coord workflow approvals` shows the question and the id of its request."""
     if approve is None:
         raise CommandError("specify --approve or --reject", USAGE)
     data = json_argument(answer, "--answer")
@@ -125,7 +129,12 @@ async def decide(
         if wait:
             await client.workflows.wait_for_approval(workflow_id, node)
         await client.workflows.decide(
-            workflow_id, node, approve=approve, answer=data, by=by or _who_is_logged_in()
+            workflow_id,
+            node,
+            approve=approve,
+            answer=data,
+            request_id=request or 0,
+            by=by or _who_is_logged_in(),
         )
         found = (await client.workflows.get(workflow_id, omit_large=True)).node(node)
     if cli.out.is_json:

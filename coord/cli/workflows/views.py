@@ -276,6 +276,7 @@ PENDING_ROW: Final = (
     Column("since", rank=3),
     Column("due", rank=4),
     Column("question", rank=2, wraps=True),
+    "request",
 )
 
 
@@ -286,7 +287,7 @@ def pending_row(one: PendingDecision) -> tuple[object, ...]:
         needs = counted(one.quorum - len(one.approved_by), "approval")
         needs += f" by {' or '.join(one.roles)}" if one.roles else ""
     times = (moment(one.since_unix_ms), moment(one.due_unix_ms))
-    return (one.workflow_id, one.node, needs, *times, gist(one.question))
+    return (one.workflow_id, one.node, needs, *times, gist(one.question), str(one.request_id or ""))
 
 
 def pending_json(one: PendingDecision) -> dict[str, Any]:

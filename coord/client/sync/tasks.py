@@ -121,8 +121,9 @@ class Tasks:
         timeout_ms: Duration | None = None,
     ) -> int:
         """Approve or reject a pending call of `ctx.approve`, and return the ID of its request. Pass
-        the `request_id` that the person saw, so that the decision cannot apply to a newer request
-        with the same name. `by` names the person; a secured cluster uses the authenticated user.
+        the `request_id` that the person saw. Without it, only the task's first request with this
+        name can be decided, and a later one raises InvalidArgumentError. `by` names the person; a
+        secured cluster uses the authenticated user.
 
         Raises FailedPreconditionError if the request is not pending, unless the same person has
         made the same decision. Raises PermissionDeniedError if the user may not decide."""

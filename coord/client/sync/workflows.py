@@ -434,19 +434,29 @@ class Workflows:
         *,
         approve: bool,
         answer: object = b"",
+        request_id: int = 0,
         by: str = "",
         timeout_ms: Duration | None = None,
     ) -> NodeState:
         """Approve or reject an approval, and return its node's state, which stays OPEN while more
         decisions are needed. `by` names the approver; a secured cluster uses the authenticated
-        user. Each name counts once toward the quorum, and all unnamed approvers count as one.
+        user. Each name counts once toward the quorum, and all unnamed approvers count as one. Pass
+        the `request_id` that the person saw. It is required once a retry has opened the approval
+        again.
 
         Raises FailedPreconditionError if the approval is not open (see `wait_for_approval`) or the
         same user already made the opposite decision. Raises PermissionDeniedError if the user may
-        not decide, and InvalidArgumentError if `answer` does not match its schema."""
+        not decide, and InvalidArgumentError if `answer` does not match its schema or a required
+        `request_id` is missing."""
         return self._loop.run(
             self._inner.decide(
-                workflow_id, node, approve=approve, answer=answer, by=by, timeout_ms=timeout_ms
+                workflow_id,
+                node,
+                approve=approve,
+                answer=answer,
+                request_id=request_id,
+                by=by,
+                timeout_ms=timeout_ms,
             )
         )
 

@@ -144,6 +144,7 @@ def _node(node: pb.WorkflowNode) -> WorkflowNode:
         decisions=dict(sorted(node.decisions.items())),
         quorum=node.quorum,
         question=node.question,
+        request_id=node.request_id,
     )
 
 

@@ -465,22 +465,31 @@ class Workflows(Controls, ReportsUnkeyed):
         *,
         approve: bool,
         answer: object = b"",
+        request_id: int = 0,
         by: str = "",
         timeout_ms: Duration | None = None,
     ) -> NodeState:
         """Approve or reject an approval, and return its node's state, which stays OPEN while more
         decisions are needed. `by` names the approver; a secured cluster uses the authenticated
-        user. Each name counts once toward the quorum, and all unnamed approvers count as one.
+        user. Each name counts once toward the quorum, and all unnamed approvers count as one. Pass the
+        `request_id` that the person saw. It is required once a retry has opened the approval again.
 
         Raises FailedPreconditionError if the approval is not open (see `wait_for_approval`) or the
         same user already made the opposite decision. Raises PermissionDeniedError if the user may
-        not decide, and InvalidArgumentError if `answer` does not match its schema.
+        not decide, and InvalidArgumentError if `answer` does not match its schema or a required
+        `request_id` is missing.
         """
         data = data_of(answer)
 
         def build(header: common_pb2.RequestHeader) -> pb.DecideRequest:
             return pb.DecideRequest(
-                header=header, id=workflow_id, node=node, approve=approve, answer=data, by=by
+                header=header,
+                id=workflow_id,
+                node=node,
+                approve=approve,
+                answer=data,
+                by=by,
+                request_id=request_id,
             )
 
         return NodeState((await self._core.write(DECIDE, build, timeout_ms)).state)

@@ -55,10 +55,10 @@ def approval_changed(ctx: Context, tables: EventTables, serial: int, place: int)
     if node.state is NodeState.OPEN:
         has_route = any((source.namespace, one) in tables.events.routes for one in source.queues)
         if has_route and tables.open_notice(ctx, key, Notice()):
-            emit(ctx, tables, source, Event(APPROVAL_PENDING, name))
+            emit(ctx, tables, source, Event(APPROVAL_PENDING, name, node.request_id))
     elif tables.close_notice(ctx, key):
         outcome, by = _outcome_of(node)
-        emit(ctx, tables, source, Event(APPROVAL_DECIDED, name, 0, outcome, by))
+        emit(ctx, tables, source, Event(APPROVAL_DECIDED, name, node.request_id, outcome, by))
 
 
 def _outcome_of(node: FlowNode) -> tuple[str, str]:

@@ -47,7 +47,7 @@ from coord.core.tasks.attempts.retrying import attempts_allowed, lost_leases_all
 from coord.core.tasks.causes import error_cause, error_text, is_earlier_error
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
-from coord.core.tasks.mail import REPLY, mailbox_in
+from coord.core.tasks.mail import REPLY, mailbox_in, questions_in
 from coord.core.tasks.parking import (
     has_changed,
     is_foreign,
@@ -133,7 +133,7 @@ def explain_task(
     signals = () if task.parked else info.waits_for
     if task.state is TaskState.SUSPENDED and not task.parked:
         info, watched = _split_waits(state, info, partial(locks.awaited, task))
-        blockers = _awaited(info) + watched
+        blockers = _awaited(task, info) + watched
     elif task.state is TaskState.READY:
         ahead = _ahead_of(state.task_tables, queue, task)
         blockers = blockers_of(state, queue, task, workers, now_ms, ahead, caller)
@@ -395,9 +395,12 @@ def _running(level: int, task: Task, info: TaskInfo) -> tuple[str, str]:
     )
 
 
-def _awaited(info: TaskInfo) -> list[Blocker]:
-    """Return the signals that end the wait of a suspended task."""
-    return [_blocker_of(info.task_id, name) for name in info.waits_for]
+def _awaited(task: Task, info: TaskInfo) -> list[Blocker]:
+    """Return the signals that end the wait of a suspended task. If it waits only for an answer,
+    return the one that names the question."""
+    wait = task.wait if info.waits_for else None
+    names = questions_in(wait.names) if wait is not None and wait.key else []
+    return [_blocker_of(info.task_id, name) for name in names or info.waits_for]
 
 
 def _blocker_of(task_id: str, name: str) -> Blocker:

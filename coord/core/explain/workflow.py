@@ -210,7 +210,8 @@ def _why(
         return ("it is waiting for the nodes that its task added", tuple(added))
     if isinstance(does, Approval):
         run_id, name = workflow.name[1], graph.nodes[place].name
-        how = command_line("coord workflow decide", run_id, name, ("--approve", True))
+        options = ("--request", node.request_id or None), ("--approve", True)
+        how = command_line("coord workflow decide", run_id, name, *options)
         return f"{_why_undecided(does, node)}; decide with {how} or --reject", ()
     if isinstance(does, Wait):
         names = " or ".join([ascii(name) for name in does.signals])
@@ -372,6 +373,7 @@ class Pending(NamedTuple):
     roles: tuple[str, ...] = ()
     quorum: int = 0
     approved_by: tuple[str, ...] = ()
+    request_id: int = 0
 
 
 class Cursor(NamedTuple):
@@ -426,6 +428,7 @@ def _pending(
         spec.does.roles,
         spec.does.quorum or 1,
         tuple([user for user, _ in node.decisions]),
+        node.request_id,
     )
 
 

@@ -8,10 +8,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from typing import Final
 
+from coord.common.journal_keys import RESTART_KEY, discarded_key
 from coord.common.records import NamedTuple
 from coord.core.base.context import Caller
 from coord.core.journal.state import APPROVAL, Entry, EntryState, JournalTables
+
+_HAS_ASKED: Final = "has_asked"  # in the detail of a restart's entry
 
 
 class Terms(NamedTuple):
@@ -78,3 +82,30 @@ def requests_of(tables: JournalTables, serial: int, name: str = "") -> list[Requ
         if name in ("", signal.split(":", 2)[2])
     ]
     return [one for one in found if one is not None]
+
+
+def has_lost_request(tables: JournalTables, serial: int, name: str) -> bool:
+    """Return whether a task may have made a request with this name that `requests_of` omits: one
+    that an operator has discarded, or any request before a restart, which keeps no names."""
+    for key, number in tables.journals[serial].steps.items():
+        if key == RESTART_KEY or key == discarded_key(key, number):
+            asked = _asked_in(tables.entries[serial, number])
+            if asked in ("", name):
+                return True
+    return False
+
+
+def restart_detail(detail: str, old: Sequence[Entry]) -> str:
+    """Add to the detail of a restart's entry whether the task has ever requested an approval."""
+    if all(_asked_in(entry) is None for entry in old):
+        return detail
+    return json.dumps({**json.loads(detail), _HAS_ASKED: True})
+
+
+def _asked_in(entry: Entry) -> str | None:
+    """Return the name of the request that an entry shows, "" for unknown names, or None."""
+    if entry.key == RESTART_KEY:
+        return "" if _HAS_ASKED in json.loads(entry.detail or "{}") else None
+    signal = json.loads(entry.detail).get("signal", "") if entry.is_discarded else entry.signal
+    named = approval_in(signal)
+    return None if named is None else named[1]

@@ -16,10 +16,11 @@ from coord.common.released_messages import RESTARTED
 from coord.core.base.bounds import check_bytes, check_labels, check_range, validate_name
 from coord.core.base.context import Context
 from coord.core.base.journal_blocks import LOCK_SIGNAL
-from coord.core.base.levels import CAUSES_LEVEL
+from coord.core.base.levels import CAUSES_LEVEL, REQUEST_IDS_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.blobs.attaching import OUTCOME, check_upload, drop_files, names_in, take_upload
+from coord.core.journal.approvals import restart_detail
 from coord.core.journal.output import output_after_restart
 from coord.core.journal.state import (
     APPROVAL,
@@ -75,6 +76,8 @@ def restart_task(
     _release_children(tables, task, old[0].token if old and old[0].key == RESTART_KEY else 0)
     take_upload(ctx, tasks.blobs, state, task.serial, OUTCOME)
     detail = state_detail(restart)
+    if ctx.level >= REQUEST_IDS_LEVEL:
+        detail = restart_detail(detail, old)
     first = Entry(
         RESTART_KEY, _STEP, state, task.token, task.attempt, lease.worker, ctx.wall_ms, "", detail
     )

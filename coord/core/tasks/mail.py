@@ -32,6 +32,10 @@ FAILED_REPLY: Final = REPLY + "failed:"
 QUESTION: Final = "$question:"
 """Followed by a signal, this says that a person's answer is awaited: see `coord.core.events`."""
 
+OUTDATED: Final = "$outdated:"
+"""Followed by a signal, this says that the signal could be meant for another question than the one
+that the task waits for. It is refused during that wait, so that its sender learns the right one."""
+
 """The reason in the `LastAttempt` of a task, until its first lease after a restart ends."""
 
 
@@ -150,8 +154,14 @@ def served_mailbox(task: Task) -> Name | None:
 def shown_signals(names: tuple[str, ...]) -> tuple[str, ...]:
     """Return the signals of a wait as users see them, with one for each request."""
     if any(name.startswith(QUESTION) for name in names):
-        names = tuple(dict.fromkeys([name.removeprefix(QUESTION) for name in names]))
-    return tuple([name for name in names if not name.startswith(FAILED_REPLY)])
+        plain = [name.removeprefix(QUESTION) for name in names]
+        names = tuple(dict.fromkeys([*questions_in(names), *plain]))
+    return tuple([name for name in names if not name.startswith((FAILED_REPLY, OUTDATED))])
+
+
+def questions_in(names: tuple[str, ...]) -> list[str]:
+    """Return the signals of a wait that each answer one particular question."""
+    return [name.removeprefix(QUESTION) for name in names if name.startswith(QUESTION)]
 
 
 def awaited_mailboxes(task: Task) -> list[Name]:

@@ -28,7 +28,7 @@ from coord.core.base.request import Done
 from coord.core.base.values import Value
 from coord.core.blobs.attaching import OUTCOME, check_upload, take_upload, use_up
 from coord.core.domain import CommandSpec, always, under_way
-from coord.core.journal.approvals import Request, Terms, request_at, requests_of
+from coord.core.journal.approvals import Request, Terms, has_lost_request, request_at, requests_of
 from coord.core.journal.calls import (
     JournalCall,
     Recorded,
@@ -48,6 +48,7 @@ from coord.core.tasks.events import Change
 from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.sparing import is_spared
 from coord.core.tasks.states import SUSPENDED
 from coord.core.waits import errors
 from coord.core.waits.queries import obstacle, why_closed
@@ -192,7 +193,7 @@ def _decide(
     is_hidden = caller is not None and not caller.may(Verb.READ, Thing.QUEUE, task.queue)
     if is_hidden and all(obstacle(caller, task, one) for one in named):
         return task_not_found(command.task_id)
-    request = _select(ctx, task, named, command)
+    request = _select(ctx, journals, task, named, command)
     if isinstance(request, Rejected):
         return request
     user = command.by if caller is None else caller.user
@@ -210,14 +211,21 @@ def _decide(
 
 
 def _select(
-    ctx: Context, task: Task, named: list[Request], command: DecideApproval
+    ctx: Context, tables: JournalTables, task: Task, named: list[Request], command: DecideApproval
 ) -> Request | Rejected:
-    """Return the request with the command's ID. Without an ID, return the only pending request of
-    that name, or else the newest one."""
+    """Return the request with the command's ID. Without an ID, only the first request of a name can
+    be decided, because the decision may be a late or repeated answer to an earlier one. If none is
+    pending, return the newest."""
     if command.request_id:
         found = [one for one in named if one.request_id == command.request_id]
         return found[0] if found else errors.not_pending(task, command.name, "replaced")
     pending = [one for one in named if not why_closed(ctx, task, one)]
+    if (
+        pending
+        and not is_spared(ctx, tables.tasks, task.serial)
+        and (len(named) > 1 or has_lost_request(tables, task.serial, command.name))
+    ):
+        return errors.needs_request_id(task, command.name, pending)
     if len(pending) > 1:
         return errors.ambiguous(task, command.name, len(pending))
     if named:
@@ -258,7 +266,10 @@ def _holder_cost(state: State, namespace: str, command: object) -> int:
 
 def _decide_cost(state: State, namespace: str, command: DecideApproval) -> int:
     journal = journal_of(state).journals.get(serial_of(command.task_id))
-    return _COMMAND_US + (0 if journal is None else _REQUEST_US * len(journal.approvals or ()))
+    if journal is None:
+        return _COMMAND_US
+    searched = 0 if command.request_id else len(journal.steps)  # for discarded requests
+    return _COMMAND_US + _REQUEST_US * len(journal.approvals or ()) + searched
 
 
 def _subject(command: DecideApproval) -> str:

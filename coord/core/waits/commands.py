@@ -35,6 +35,7 @@ from coord.core.base.levels import (
     APPROVALS_LEVEL,
     CHILDREN_LEVEL,
     IDLE_RESTART_LEVEL,
+    REQUEST_IDS_LEVEL,
     RUN_LOCKS_LEVEL,
 )
 from coord.core.base.limits import LIMITS, Limits
@@ -72,7 +73,7 @@ from coord.core.tasks.commands.shared import (
 from coord.core.tasks.errors import task_finished, task_not_found
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
-from coord.core.tasks.mail import Receipt, mailbox_in
+from coord.core.tasks.mail import OUTDATED, Receipt, mailbox_in, questions_in
 from coord.core.tasks.receipts import RECEIPT_TRIM, with_receipt
 from coord.core.tasks.records import Lease, Task, Wait, serial_of
 from coord.core.tasks.states import SUSPENDED
@@ -317,6 +318,8 @@ def _signal(ctx: Context, tables: WaitTables, command: SignalTask) -> Rejected |
         return Signalled(known=True, woken=False)
     if task.finished:
         return task_finished(task)
+    if task.wait is not None and (outdated := _check_current(ctx, task, task.wait, command.name)):
+        return outdated
     refused = _check_unread(ctx, signals) or check_room(
         ctx, journals, task, command.signal_id, command.value, command.name, times=2
     )
@@ -334,6 +337,14 @@ def _signal(ctx: Context, tables: WaitTables, command: SignalTask) -> Rejected |
     entry = Entry(command.signal_id, _SIGNAL, command.value, 0, 0, "", ctx.wall_ms, command.name)
     add_entry(ctx, journals, task, entry)
     return Signalled(known=False, woken=wakes)
+
+
+def _check_current(ctx: Context, task: Task, wait: Wait, name: str) -> Rejected | None:
+    """Refuse an answer that does not name the question that the task waits for."""
+    if ctx.level < REQUEST_IDS_LEVEL or name in wait.names or OUTDATED + name not in wait.names:
+        return None
+    questions = questions_in(wait.names)
+    return errors.needs_question_id(task, name, questions[0]) if questions else None
 
 
 def _check_unread(ctx: Context, signals: Signals | None) -> Rejected | None:

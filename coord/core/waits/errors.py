@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from coord.common.advice import cited
@@ -12,6 +12,9 @@ from coord.core.journal.approvals import Decision, Request
 from coord.core.tasks.records import Task
 
 _OF: Final = "task_approval"
+_REPEATED: Final = "repeated_approval"
+_LATER_QUESTION: Final = "later_question"
+_LISTED_IDS: Final = 10
 _RESERVED: Final = "approval_signal"
 _NOT_PENDING: Final = {
     "early": "the task has not requested it",
@@ -39,6 +42,17 @@ def not_pending(task: Task, name: str, why: str) -> Rejected:
 
 def ambiguous(task: Task, name: str, count: int) -> Rejected:
     return _refusal(Reason.INVALID_ARGUMENT, task, name, count=str(count), field="request_id")
+
+
+def needs_request_id(task: Task, name: str, pending: Sequence[Request]) -> Rejected:
+    ids = ", ".join([str(one.request_id) for one in pending[:_LISTED_IDS]])
+    more = {"field": "request_id", "of": _REPEATED, "request_id": ids}
+    return _refusal(Reason.INVALID_ARGUMENT, task, name, **more)
+
+
+def needs_question_id(task: Task, name: str, question_id: str) -> Rejected:
+    more = {"field": "name", "of": _LATER_QUESTION, "question_id": question_id}
+    return _refusal(Reason.INVALID_ARGUMENT, task, name, **more)
 
 
 def already_decided(task: Task, name: str, decision: Decision) -> Rejected:
@@ -78,6 +92,25 @@ def _ambiguous(values: Values) -> str:
     )
 
 
+def _repeated(values: Values) -> str:
+    return (
+        f"{_approval(values)} needs the ID of the request that you reviewed, because the task has"
+        f" asked more than once (pending: {values['request_id']}). Review it with"
+        f" {cited('coord task approvals', values['task_id'])}, then pass its ID as --request or"
+        " request_id"
+    )
+
+
+def _later_question(values: Values) -> str:
+    task_id, question_id = values["task_id"], values["question_id"]
+    return (
+        f"task {task_id} has asked more than one question, so the signal {values['name']!a} could"
+        f" be meant for another. Review question {question_id} with"
+        f" {cited('coord task journal', task_id)}, then use its ID as the signal's name:"
+        f" {cited('coord task signal', task_id, question_id, ('--value', 'ANSWER'))}"
+    )
+
+
 def _already_decided(values: Values) -> str:
     by = f" by {values['user']!a}" if values["user"] else ""
     return f"{_approval(values)} was already {values['decision']}{by}, and a decision is final"
@@ -98,6 +131,8 @@ def _reserved(values: Values) -> str:
 SENTENCES: Final[Mapping[Case, Sentence]] = {
     Reason.APPROVAL_NOT_PENDING: _not_pending,
     (Reason.INVALID_ARGUMENT, _OF): _ambiguous,
+    (Reason.INVALID_ARGUMENT, _REPEATED): _repeated,
+    (Reason.INVALID_ARGUMENT, _LATER_QUESTION): _later_question,
     (Reason.INVALID_ARGUMENT, _RESERVED): _reserved,
     (Reason.ALREADY_DECIDED, _OF): _already_decided,
     (Reason.PERMISSION_DENIED, _OF): _may_not_decide,

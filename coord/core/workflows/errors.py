@@ -14,6 +14,8 @@ from coord.core.workflows.state.records import Why, Workflow
 COMMIT: Final = "commit"
 GUARD: Final = "guard"
 EARLY: Final = "early"
+_REPEATED: Final = "repeated_node"
+_OTHER_REQUEST: Final = "other_request"
 BUSY: Final = "busy"
 RENAMED: Final = "renamed"
 OTHERS: Final = "others"
@@ -107,6 +109,29 @@ def workflow_busy(workflow: Workflow, node: str) -> Rejected:
     much is left of all workflows that it may be so."""
     return refuse(
         Reason.NODE_NOT_OPEN, ("node", node), ("of", BUSY), ("workflow", workflow.name[1])
+    )
+
+
+def needs_request_id(workflow: Workflow, node: str, request_id: int) -> Rejected:
+    """The refusal of a decision without an ID about an approval that has opened again."""
+    return refuse(
+        Reason.INVALID_ARGUMENT,
+        ("field", "request_id"),
+        ("node", node),
+        ("of", _REPEATED),
+        ("request_id", str(request_id)),
+        ("workflow", workflow.name[1]),
+    )
+
+
+def other_request(workflow: Workflow, node: str, request_id: int) -> Rejected:
+    """The refusal of a decision about a request that is not the latest one of its node."""
+    return refuse(
+        Reason.APPROVAL_NOT_PENDING,
+        ("given", str(request_id)),
+        ("node", node),
+        ("of", _OTHER_REQUEST),
+        ("workflow", workflow.name[1]),
     )
 
 
@@ -381,6 +406,23 @@ def _too_early(values: Values) -> str:
     )
 
 
+def _repeated(values: Values) -> str:
+    return (
+        f"approval {values['node']!a} of workflow {values['workflow']!a} needs the ID of the"
+        " request that you reviewed, because a retry has opened it again (pending:"
+        f" {values['request_id']}). Review it with `coord workflow approvals`, then pass its ID as"
+        " --request or request_id"
+    )
+
+
+def _other_request(values: Values) -> str:
+    return (
+        f"request {values['given']} is not the current request of approval {values['node']!a} of"
+        f" workflow {values['workflow']!a}, so the decision was not recorded."
+        " `coord workflow approvals` lists the pending ones"
+    )
+
+
 def _already_decided(values: Values) -> str:
     user, node = values["user"], values["node"]
     return (
@@ -458,6 +500,8 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     Reason.NODE_NOT_OPEN: _node_not_open,
     (Reason.NODE_NOT_OPEN, BUSY): _busy,
     (Reason.NODE_NOT_OPEN, EARLY): _too_early,
+    (Reason.INVALID_ARGUMENT, _REPEATED): _repeated,
+    (Reason.APPROVAL_NOT_PENDING, _OTHER_REQUEST): _other_request,
     Reason.ALREADY_DECIDED: _already_decided,
     (Reason.IDEMPOTENCY_CONFLICT, "workflow"): _conflict,
     (Reason.PERMISSION_DENIED, OTHERS): _others_decide,

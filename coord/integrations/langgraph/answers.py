@@ -1,4 +1,4 @@
-"""The binding of answers to questions in the first turn after a deploy.
+"""The binding of answers to their questions.
 
 LangGraph resumes a node by running it again, and gives the nth answer to its nth `interrupt`,
 whatever that now asks. An answer that no `interrupt` takes is dropped. LangGraph has no hook for
@@ -33,9 +33,11 @@ class AnswerGuard:
 
     async def attach(self, graph: Any, thread: str, answered: Collection[str]) -> Any:
         """Return a copy of a graph whose nodes get only answers to the questions that they ask.
-        It raises SkippedQuestionError instead of saving a step that has ignored an answer."""
+        It raises SkippedQuestionError instead of saving a step that has ignored the answer to one
+        of the `answered` interrupts."""
         inner = graph.checkpointer
-        await self._find_waiting(inner, thread, answered)
+        if answered:
+            await self._find_waiting(inner, thread, answered)
 
         async def aget_tuple(config: Any) -> Any:
             return self._with_answers(await inner.aget_tuple(config))

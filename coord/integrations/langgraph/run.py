@@ -11,6 +11,7 @@ import copy
 import json
 import uuid
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -27,9 +28,11 @@ from agentnode.handler.adapters import (
     ask_person,
     distinct_steps,
     has_legacy_journal,
+    is_first_question,
     is_from_file,
     is_kept,
     is_offline,
+    is_spared,
     may_park_later,
     park,
     recorded_steps,
@@ -38,6 +41,7 @@ from agentnode.handler.adapters import (
     source_of,
     warn_of_state,
     warn_once,
+    was_asked,
     was_parked,
     with_input,
     write_aside,
@@ -57,6 +61,7 @@ from coord.integrations.usage import Budgets, check_budgets, rate_limits
 
 _RUN: Final = "coord_run"  # in the metadata of each checkpoint
 _EDITS: Final = ("update", "fork")  # the sources of checkpoints that `update_state` writes
+_MAX_CHANGES: Final = 2  # of one question, before the next one parks the run
 _CHUNK_CHARS: Final = 16_000  # at most 64 KiB in UTF-8
 
 
@@ -73,6 +78,11 @@ class Audience(ABC):
     @abstractmethod
     async def answer(self, question: Mapping[str, Any], timeout_ms: Duration | None) -> Any:
         """Wait durably for the answer to an interrupt."""
+
+    @abstractmethod
+    def may_ask_again(self, value: Any) -> bool:
+        """Return whether a question may be repeated if unchanged code then asks another. If not,
+        the node must check that the answer is for its question."""
 
 
 async def run_graph(
@@ -97,10 +107,12 @@ async def run_graph(
     that of `config`, or else a new one that is deleted when the graph ends, or with the task.
 
     An `interrupt` suspends the task until it gets a signal, whose value is the answer. The signal
-    is named `signal`, or after the interrupt's ID. WaitTimeoutError is raised after `timeout_ms`.
-    The wait starts again if `accept(question, answer)` is false, or if the answer does not match
-    the interrupt's `response_schema`. If a deploy changes the question, it is asked again. If the
-    graph no longer asks it, the task is parked.
+    is named after the question's ID. For the task's first question, it may be named `signal`.
+    WaitTimeoutError is raised after `timeout_ms`. The wait starts again if `accept(question,
+    answer)` is false, or if the answer does not match the interrupt's `response_schema`.
+
+    If the node asks something else when it resumes, that question is asked with a new ID. The task
+    is parked if it keeps changing, or if a deploy has removed the question.
 
     The text of the models' answers and each interrupt go to `ctx.emit`, unless `stream` is false.
     Their token usage is charged to `budget`, and their rate-limit errors raise `Overloaded`.
@@ -143,7 +155,18 @@ async def run_graph(
     if records_inputs(ctx):
         config = merge_configs(config, {"callbacks": [PromptRecorder(ctx)]})
     run = _Run(
-        ctx, graph, input, config, context, stream, modes, run_id, start, code, named is None
+        ctx,
+        graph,
+        input,
+        config,
+        context,
+        stream,
+        modes,
+        run_id,
+        start,
+        code,
+        named is None,
+        signal,
     )
     may_park_later(ctx, run.why_undecided)
     answers: dict[str, Any] = {}
@@ -161,11 +184,11 @@ async def run_graph(
             form, data = turn["output"]
             serde = DeclaredSerializer(graph) if is_from_file(ctx) else saver.serde
             return serde.loads_typed((form, base64.b64decode(data)))
-        answers, run.asking_code = {}, turn.get("code")
+        answers = {}
+        run.note_questions(turn)
         for question in turn["interrupts"]:
-            run.questions[question["id"]] = question["value"]
-            key = f"langgraph/{run.id}/{run.turns}/{question['id']}"
-            answers[question["id"]] = await run.answer(question, key, signal, accept, timeout_ms)
+            answer = await run.answer(question, "needs_id" in turn, accept, timeout_ms)
+            answers[_interrupt_of(question)] = answer
 
 
 def _copied(value: Any, *, ids: bool = True) -> Any:
@@ -223,10 +246,13 @@ class _Run:
     start: str
     code: Fingerprint
     owns_thread: bool
+    signal: str
     turns: int = 0
     was_paused: bool = False  # the last turn
     asking_code: Fingerprint | None = None  # that of the last turn, if its record has one
     questions: dict[str, Any] = field(default_factory=dict)  # as last shown, by interrupt ID
+    last_ids: dict[str, str] = field(default_factory=dict)  # of the last turn's questions, likewise
+    changes: Counter[str] = field(default_factory=Counter)  # of each question's value, likewise
 
     @property
     def thread(self) -> str:
@@ -263,39 +289,69 @@ class _Run:
             elif answers and self.asking_code != self.code:
                 output, interrupts = await self._resume_after_deploy(answers)
             else:
-                output, interrupts = await self._resume(answers)
+                output, interrupts = await self._resume_unchanged(answers)
         if not interrupts:
             form, data = self.graph.checkpointer.serde.dumps_typed(output)
             return {"interrupts": [], "output": [form, base64.b64encode(data).decode()]}
-        questions = [_question(one) for one in interrupts.values()]
+        questions = [self._with_id(_question(one)) for one in interrupts.values()]
+        for question in questions:
+            await self._check_stable(question)
         for question in questions if self.stream and not isinstance(self.stream, Audience) else ():
             try:
                 self.ctx.emit({"interrupt": question})
             except ValueError:  # too large; the journal has it
                 self.ctx.emit({"interrupt": {"id": question["id"]}})
-        return {"interrupts": questions, "code": self.code}
+        turn = {"interrupts": questions, "code": self.code}
+        is_first = all([is_first_question(self.ctx, self.signal, one["id"]) for one in questions])
+        return turn if is_first or is_spared(self.ctx) else {**turn, "needs_id": True}
+
+    def _with_id(self, question: dict[str, Any]) -> dict[str, Any]:
+        """Give a question an ID that no other has had. LangGraph's ID only stands for a position in
+        a node. A question that is repeated because of an invalid answer keeps its ID."""
+        interrupt = question["id"]
+        if is_spared(self.ctx) or not was_asked(self.ctx, interrupt):
+            return question
+        own = f"{interrupt}-{self.id[:8]}-{self.turns}"
+        if not self._has_changed(question):
+            own = self.last_ids.get(interrupt, own)
+        return question if own == interrupt else {**question, "id": own, "interrupt_id": interrupt}
+
+    def _has_changed(self, question: Mapping[str, Any]) -> bool:
+        value = question["value"]
+        return bool(self.questions.get(_interrupt_of(question), value) != value)
+
+    def note_questions(self, turn: Mapping[str, Any]) -> None:
+        """Remember what a turn has asked."""
+        asked = {_interrupt_of(one): one for one in turn["interrupts"]}
+        self.changes.update(key for key, one in asked.items() if self._has_changed(one))
+        self.asking_code = turn.get("code")
+        self.questions.update({key: one["value"] for key, one in asked.items()})
+        self.last_ids = {key: one["id"] for key, one in asked.items()}
+        is_first_question(self.ctx, self.signal, turn["interrupts"][0]["id"])  # as in `_turn`
 
     async def answer(
         self,
         question: Mapping[str, Any],
-        key: str,
-        signal: str,
+        needs_id: bool,
         accept: Callable[[Any, Any], bool] | None,
         timeout_ms: Duration | None,
     ) -> Any:
         """Wait for an acceptable answer to an interrupt."""
         if isinstance(self.stream, Audience):
             return await self.stream.answer(question, timeout_ms)
-        ask_person(self.ctx, question["id"])
-        ignored = 0
+        own = question["id"]
+        names = [own] if needs_id else [self.signal, own]
+        outdated = [one for one in (self.signal, _interrupt_of(question)) if one not in names]
+        ask_person(self.ctx, own, outdated)
+        key, ignored = f"langgraph/{self.id}/{self.turns}/{own}", 0
         while True:
             try:
                 event = await self.ctx.wait_any(
-                    signal, question["id"], timeout_ms=timeout_ms, key=f"{key}/{ignored}"
+                    *names, timeout_ms=timeout_ms, key=f"{key}/{ignored}"
                 )
             except WaitTimeoutError:
                 raise WaitTimeoutError(
-                    f"thread {self.thread!r} got no signal {signal!r} in time for its interrupt"
+                    f"thread {self.thread!r} got no signal {names[0]!r} in time for its interrupt"
                     f" {question['value']!r:.200}"
                 ) from None
             if accept is None or accept(question["value"], event.value):
@@ -341,9 +397,39 @@ class _Run:
             " of @agent.task apply only to the function's own submit, not to the CLI, HTTP or MCP)"
         )
 
+    async def _resume_unchanged(self, answers: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
+        """Resume with each answer bound to its question. Unchanged code may ignore an answer,
+        because it may ask only until some condition is met."""
+        if not answers or is_spared(self.ctx):
+            return await self._resume(answers)
+        guarded = {
+            key: value
+            for key, value in self.questions.items()
+            if not isinstance(self.stream, Audience) or self.stream.may_ask_again(value)
+        }
+        graph = await AnswerGuard(guarded).attach(self.graph, self.thread, ())
+        return await replace(self, graph=graph)._resume(answers)
+
+    async def _check_stable(self, question: Mapping[str, Any]) -> None:
+        """Park instead of asking forever. New code, which may be the fix, asks once more."""
+        interrupt = _interrupt_of(question)
+        if self.changes[interrupt] < _MAX_CHANGES or not self._has_changed(question):
+            return
+        reason = self._why_unstable(interrupt)
+        is_edited = self.asking_code != self.code and was_parked(self.ctx, reason)
+        if not (is_edited or is_kept(self.ctx, reason) or is_spared(self.ctx)):
+            await park(self.ctx, reason)
+
+    def _why_unstable(self, interrupt: str) -> str:
+        return (
+            f"the question of interrupt {interrupt} ({self.questions[interrupt]!r:.100}) changes"
+            f" whenever its node resumes, most recently in turn {self.turns}, so no answer can"
+            " apply. Compute the time, a random value or a model's text in an earlier node or in"
+            " ctx.step, and deploy that. --keep asks once more"
+        )
+
     async def _resume_after_deploy(self, answers: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
-        """Resume with each answer bound to its question. Unchanged code is not checked, because it
-        may put the time in a question, or ask only until some condition is met."""
+        """Resume with each answer bound to its question, and park if one is ignored."""
         needed = {one for one in answers if not is_kept(self.ctx, self._why_parked(one))}
         guard = AnswerGuard(self.questions)
         try:
@@ -435,6 +521,11 @@ class _Run:
 
 def _latest_of(thread: str) -> dict[str, Any]:
     return {"configurable": {"thread_id": thread, "checkpoint_ns": ""}}
+
+
+def _interrupt_of(question: Mapping[str, Any]) -> str:
+    """Return LangGraph's ID for a question."""
+    return str(question.get("interrupt_id", question["id"]))
 
 
 def _question(interrupt: Any) -> dict[str, Any]:

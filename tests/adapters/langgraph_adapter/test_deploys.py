@@ -24,6 +24,7 @@ from agentnode import Agent, Context
 from coord.integrations.langgraph import run, run_graph
 from coord.integrations.langgraph.fingerprint import fingerprint_of
 from tests.support.offline import replayed, verdicts
+from tests.support.questions import answer_next
 
 pytestmark = pytest.mark.slow
 
@@ -79,7 +80,7 @@ class Shop:
 
     async def answer(self, *answers):
         for answer in answers:
-            await self.handle.signal("resume", answer)
+            await answer_next(self.cluster, self.handle, answer)
             await self.cluster.advance(10)
 
     async def parked(self):
@@ -153,15 +154,19 @@ async def test_a_question_of_release_0_3_0(shop, monkeypatch, question, answers)
     assert await shop.result() == [f"{question}: {answers[-1]}"]
 
 
-async def test_unchanged_code_may_vary_its_question(shop):
+async def test_a_deploy_continues_a_run_whose_question_kept_changing(shop):
     async def review(state):
         return {"log": [interrupt(uuid.uuid4().hex)]}
 
     shop.deploy(review=review)
     await shop.start()
-    shop.deploy(review=review)
-    await shop.answer("yes")
-    assert await shop.result() == ["yes"]
+    await shop.answer(1, 2, 3)
+    await shop.add_worker()
+    assert "changes whenever its node resumes" in await shop.parked()
+    shop.deploy(review=shop.asks("refund"))
+    await shop.add_worker()
+    await shop.answer(4)
+    assert await shop.result() == ["refund: 4"]
 
 
 async def test_a_crash_after_the_answer_was_taken_does_not_park(shop):
@@ -262,8 +267,7 @@ async def test_parallel_nodes_in_threads(cluster):
     shop.graph = graph("a", "b")
     await shop.start()
     shop.graph = graph("a", "B")
-    for answer in "old", "old", "new":
-        await shop.handle.signal("resume", answer)
+    await shop.answer("old", "old", "new")
     assert await shop.result() == ["a: old", "B: new"]
 
 

@@ -29,6 +29,7 @@ from coord.testing import LocalCluster, crash_everywhere
 from tests.support.agent_processes import agent as agent_process
 from tests.support.middleware import Recorder
 from tests.support.pages import Page, Shell
+from tests.support.questions import answer_next
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
@@ -90,7 +91,7 @@ async def test_a_crash_at_any_record_applies_input_and_answers_once() -> None:
     async def scenario(cluster: LocalCluster) -> None:
         handle = await task_for(cluster, chain(ask), thread_id="t").submit("input")
         await handle.signal("resume", "one")
-        await handle.signal("resume", "two")
+        await answer_next(cluster, handle, "two")
         assert await handle.result() == ["input", "one", "two"]
 
     await crash_everywhere(scenario)
@@ -112,7 +113,7 @@ async def test_a_failure_between_two_interrupts_does_not_reuse_the_answer(
     await handle.signal("resume", "yes")
     await cluster.advance(days=3)
     assert await handle.status() is TaskState.SUSPENDED
-    await handle.signal("resume", "no")
+    await answer_next(cluster, handle, "no")
     assert (await handle.result())[-2:] == ["yes", "no"]
 
 

@@ -223,7 +223,10 @@ async def test_commitments_are_confirmed_and_an_old_decision_does_not_count(clus
     assert all(part in printed for part in ("(notify)", "(charge", "(child", "rejection by ann"))
     await cluster.advance(10)
     assert ledger == ["ask a"]
-    await Shell(cluster.client.endpoints).run(f"coord task approve {run.task_id} publish")
+    request = (await run.wait_for_approval("publish")).request_id
+    await Shell(cluster.client.endpoints).run(
+        f"coord task approve {run.task_id} publish --request {request}"
+    )
     assert await run.result() == 'publish "a"'
 
 

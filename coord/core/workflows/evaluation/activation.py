@@ -35,7 +35,7 @@ from coord.core.workflows.evaluation.node_tasks import (
 )
 from coord.core.workflows.evaluation.outcomes import decide, is_loop_done, settle_map
 from coord.core.workflows.evaluation.rerun import redo_units
-from coord.core.workflows.evaluation.waits import begin_wait
+from coord.core.workflows.evaluation.waits import begin_approval, begin_wait
 from coord.core.workflows.lifecycle.guards import (
     is_promised,
     promise_tasks,
@@ -47,7 +47,7 @@ from coord.core.workflows.lifecycle.guards import (
     units_of,
 )
 from coord.core.workflows.lifecycle.keys import is_queued
-from coord.core.workflows.lifecycle.transitions import end_node, wait_until
+from coord.core.workflows.lifecycle.transitions import end_node
 from coord.core.workflows.state.history import note
 from coord.core.workflows.state.records import (
     GOES_ON,
@@ -144,8 +144,7 @@ def _begin(
     elif isinstance(does, Wait):
         _begin_wait(ctx, tables, workflow, place, node, does)
     elif isinstance(does, Approval):
-        if does.timeout_ms:
-            wait_until(ctx, workflow, place, node, ctx.now_ms + does.timeout_ms)
+        begin_approval(ctx, tables, workflow, place, node, does)
     else:
         node.iteration = 1 if spec.loop is not None else 0
         _start_child(ctx, tables, workflow, place, node)

@@ -12,7 +12,9 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import REQUEST_IDS_LEVEL
 from coord.core.base.values import Value, size_of
+from coord.core.tasks.sparing import is_spared
 from coord.core.workflows.definitions.model import Approval, OnTimeout, Wait
 from coord.core.workflows.lifecycle.transitions import By, end_node, wait_until
 from coord.core.workflows.state.history import note
@@ -153,6 +155,19 @@ def time_out_wait(
         end_node(ctx, tables, workflow, place, NodeState.FAILED, (int(Why.TIMEOUT), ""))
     else:
         _end_wait(ctx, tables, workflow, place, node, (b"",))
+
+
+def begin_approval(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, does: Approval
+) -> None:
+    """Make the request of an approval that has just opened. After a retry, this is a new request:
+    an upgrade may have changed what it asks, so the decisions on the last one no longer count."""
+    if ctx.level >= REQUEST_IDS_LEVEL:
+        if node.request_id and not is_spared(ctx, tables.tasks, workflow.serial):
+            node.is_repeated, node.decisions = True, ()
+        node.request_id = ctx.revision
+    if does.timeout_ms:
+        wait_until(ctx, workflow, place, node, ctx.now_ms + does.timeout_ms)
 
 
 def end_approval(

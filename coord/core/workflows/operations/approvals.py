@@ -3,7 +3,8 @@
 One rejection is enough; approval needs the quorum. Each user decides once: the same decision again
 changes nothing, and a different one is refused. The user who started the workflow may decide only
 if the node allows it. An approval ends DONE either way, with the facts `approved` and `decided_by`.
-Its result is the last answer. Since the node says who may decide, the handler checks access.
+Its result is the last answer. A retry opens an approval again as a new request, and a decision must
+then name the ID of that request. Since the node says who may decide, the handler checks access.
 
 Completing or skipping a node, upgrading a workflow and forking it can all run the nodes after an
 approval without its answer. If the approval names roles, each is therefore allowed only to a caller
@@ -17,12 +18,12 @@ from typing import Final
 
 from coord.common.records import dataclass
 from coord.core.base.access import Access, Thing, Verb
-from coord.core.base.bounds import check_bytes, validate_name
+from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_range, validate_name
 from coord.core.base.context import Caller, Context
-from coord.core.base.levels import EARLY_DECISIONS_LEVEL, HIDDEN_NODES_LEVEL
+from coord.core.base.levels import EARLY_DECISIONS_LEVEL, HIDDEN_NODES_LEVEL, REQUEST_IDS_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, denied, limit_exceeded
-from coord.core.domain import CommandSpec, always
+from coord.core.domain import CommandSpec, Trim, always
 from coord.core.state import State
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows import legacy
@@ -39,7 +40,9 @@ from coord.core.workflows.definitions.model import (
 from coord.core.workflows.errors import (
     already_decided,
     bypasses_approval,
+    needs_request_id,
     node_not_open,
+    other_request,
     others_decide,
     too_early_to_decide,
     workflow_ended,
@@ -75,6 +78,11 @@ class Decide:
     approve: bool
     answer: bytes = b""
     by: str = ""
+    request_id: int = 0
+
+
+def _without_request_id(command: Decide) -> None:
+    command.request_id = 0
 
 
 def _validate(command: Decide, level: int) -> Rejected | None:
@@ -83,6 +91,7 @@ def _validate(command: Decide, level: int) -> Rejected | None:
         or validate_name("node", command.node)
         or check_bytes("answer", command.answer, LIMITS.max_payload_bytes)
         or validate_name("by", command.by, empty_allowed=True)
+        or check_range("request_id", command.request_id, 0, MAX_TOKEN)
     )
 
 
@@ -104,12 +113,16 @@ def _decide(ctx: Context, tables: FlowTables, command: Decide) -> Rejected | Nod
     if refused is not None:
         return refused
     node = tables.nodes.get((workflow.serial, place)) or FlowNode()
+    if command.request_id not in (0, node.request_id):
+        return other_request(workflow, command.node, command.request_id)
     before = dict(node.decisions).get(user)
     if before is command.approve:
         return NodeChanged(int(node.state), node.mod_revision)
     refused = _check_open(ctx, workflow, node, command.node, does)
     if refused is not None:
         return refused
+    if node.is_repeated and not command.request_id:
+        return needs_request_id(workflow, command.node, node.request_id)
     if before is not None:
         return already_decided(workflow, command.node, user)
     assert isinstance(does, Approval)
@@ -217,6 +230,7 @@ DECIDE: Final = CommandSpec(
     validate=_validate,
     settle=settle_node,
     legacy_digest=legacy.decide_digest,
+    trims=(Trim(REQUEST_IDS_LEVEL, _without_request_id),),
 )
 
 MAX_EXAMINED: Final = 100_000

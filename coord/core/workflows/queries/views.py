@@ -276,6 +276,14 @@ def node_shape(state: State, workflow_id: str, name: str, namespace: str) -> Nod
     return NodeShape(spec.after, spec.join, _kind_name(spec), added_by, node.asks, *asked)
 
 
+def request_id_of(state: State, workflow_id: str, name: str, namespace: str) -> int:
+    """Return the ID of the latest request of an approval that exists, or 0."""
+    tables = flow_tables(state)
+    workflow = tables.workflows[tables.by_name[namespace, workflow_id]]
+    node = tables.nodes.get((workflow.serial, tables.graph(workflow).places[name]))
+    return 0 if node is None else node.request_id
+
+
 def _kind_name(node: Node) -> str:
     """Return what a node does, in one word."""
     if node.map is not None:

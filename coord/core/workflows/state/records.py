@@ -338,6 +338,8 @@ class FlowNode:
     """A result that the node copied from a child workflow or the source of a fork was deleted.
     Below READERS_FAIL_LEVEL, it is also set for the node's own tasks, but only for a result that
     was not empty."""
+    request_id: int = 0  # of an approval: the revision at which it last opened
+    is_repeated: bool = False  # of an approval: it has opened more than once
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 

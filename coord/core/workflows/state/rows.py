@@ -333,6 +333,8 @@ def _node_row(n: FlowNode) -> Row:
         n.lost,
         n.lost_results,
         n.lost_data,
+        n.request_id,
+        n.is_repeated,
     )
 
 

@@ -174,6 +174,9 @@ class _User(Audience):
             names.discard(name)
         mark(self._ctx._run, "retract", key=digest(name))
 
+    def may_ask_again(self, value: Any) -> bool:
+        return not (isinstance(value, dict) and BROWSER in value)  # the browser has run the tool
+
     async def answer(self, question: Mapping[str, Any], timeout_ms: Duration | None) -> Any:
         ctx = self._ctx
         match question["value"]:

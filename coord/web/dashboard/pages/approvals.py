@@ -111,6 +111,7 @@ async def decide(visit: Visit) -> Done:
         pending.node,
         approve=approve,
         answer=answer_of(fields, visit.text) if has_answer else b"",
+        request_id=pending.request_id,
         by=visit.text("by").strip(),
     )
     message = f"{'Approved' if approve else 'Rejected'} {pending.node} of {pending.workflow_id}."
@@ -143,18 +144,19 @@ async def _as_seen(visit: Visit) -> PendingDecision:
 
 def _identity(pending: PendingDecision, workflow: Workflow) -> str:
     """Identify a request. A node asks again after a retry, and a workflow's ID can be reused."""
-    run = (workflow.create_revision, workflow.resumes, workflow.digest)
+    run = (workflow.create_revision, workflow.resumes, workflow.digest, pending.request_id)
     return fingerprint({"run": run, "question": pending.question})
 
 
 async def _pending(visit: Visit) -> tuple[PendingDecision, Workflow]:
     workflow_id, node = visit.required("workflow"), visit.required("node")
+    request_id = visit.number("request")
     for one in await visit.client.workflows.approvals(workflow_id=workflow_id, limit=_MAX_NODES):
-        if one.node == node:
+        if one.node == node and request_id in (None, one.request_id):
             return one, await visit.client.workflows.get(workflow_id, omit_large=True)
     raise NotFoundError(
-        f"Node {node} of workflow {workflow_id} is not waiting for a decision. It may have been "
-        "decided or cancelled, or it may have timed out.",
+        f"Node {node} of workflow {workflow_id} is not waiting for a decision on this request. It "
+        "may have been decided or cancelled, or it may have timed out.",
         "NOT_FOUND",
     )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from starlette.responses import Response
+from starlette.responses import RedirectResponse, Response
 
 from coord.client import NotFoundError, TaskApproval
 from coord.client.tasks.approvals import BYTES_MARK, stored_content
@@ -21,7 +21,10 @@ _MAX_PROSE_BYTES: Final = 200_000
 
 
 @section.page("review", title="Approval", nav="approvals", refresh_ms=0)
-async def task_approval(visit: Visit) -> dict[str, object]:
+async def task_approval(visit: Visit) -> dict[str, object] | Response:
+    if visit.text("request") and not visit.text("task"):
+        # The last release's `QueueEvent.url` links here for the request of a workflow.
+        return RedirectResponse(visit.url("approvals"), 303)
     pending = await _pending(visit)
     entry = await stored_content(visit.client.journal, pending, omit_large=True)
     task = await optional(visit.client.tasks.get(pending.task_id, omit_payload=True))

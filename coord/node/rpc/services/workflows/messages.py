@@ -20,6 +20,7 @@ from coord.core.workflows.queries.views import (
     WorkflowInfo,
     get_workflow,
     node_shape,
+    request_id_of,
     workflow_nodes,
 )
 from coord.core.workflows.state.tables import flow_tables
@@ -58,10 +59,17 @@ def workflow_response(
         return pb.GetWorkflowResponse(workflow=workflow)
     limit = min(request.limit or _MAX_NODES, _MAX_NODES)
     found, more = checked(workflow_nodes(state, request.id, limit, request.after_node, namespace))
-    shown = (node_message(one, node_shape(state, request.id, one.name, namespace)) for one in found)
+    shown = (_live_node(state, request.id, one, namespace) for one in found)
     page, more = fitting(shown, more)
     workflow.nodes.extend(page)
     return pb.GetWorkflowResponse(workflow=workflow, more_nodes=more)
+
+
+def _live_node(state: State, workflow_id: str, info: NodeInfo, namespace: str) -> pb.WorkflowNode:
+    message = node_message(info, node_shape(state, workflow_id, info.name, namespace))
+    if message.kind == "approve":
+        message.request_id = request_id_of(state, workflow_id, info.name, namespace)
+    return message
 
 
 def workflow_message(info: WorkflowInfo, read: Read) -> pb.WorkflowInfo:
