@@ -62,7 +62,7 @@ def scenario_of(agent: Agent):
             task_id = (await client.mailboxes.receive("review", wait_ms=hours(1))).json()
             request = await client.tasks.wait_for_approval(task_id, "offer")
             approved.append(await client.tasks.approval_content(request))
-            await client.tasks.decide(task_id, "offer", approve=True)
+            await client.tasks.decide(task_id, "offer", approve=True, request_id=request.request_id)
         for _ in ORDERS:
             assert await client.mailboxes.receive("done", wait_ms=hours(1))
 

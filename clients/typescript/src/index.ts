@@ -16,7 +16,7 @@ export {
 export type { OutputEvent } from "./follow.js";
 export type { Lock, LockGrant, LockOptions } from "./lock.js";
 export type { RetryOptions } from "./retrying.js";
-export type { Run } from "./run.js";
+export type { PendingApproval, Run } from "./run.js";
 export type { TaskOptions } from "./submission.js";
 export { task } from "./task.js";
 export { Worker, type WorkerOptions } from "./worker.js";

@@ -91,15 +91,14 @@ describe("waits", { concurrency: true }, () => {
         .catch((error) => error instanceof ApprovalRejectedError && [error.by, error.reason]),
       await ctx.approval("other", null, { timeoutMs: 100 }).catch((error) => error.name),
     ]);
-    const decisions = [true, false].map((approved) => ({ approved, by: "dana", reason: "because" }));
-    for (const decision of decisions) {
-      await until(() =>
-        run.decide("ship", decision).then(
-          () => true,
-          (error) => assert.match(error.reason, /NOT_PENDING|ALREADY/),
-        ),
-      );
-    }
+    const decision = { approved: true, by: "dana", reason: "because" };
+    const asks = (text) => until(async () => (await run.approvals()).some((one) => one.summary.includes(text)));
+    await asks("order");
+    await run.decide("ship", decision);
+    await asks("again");
+    const [{ requestId }] = await run.approvals();
+    await assert.rejects(run.decide("ship", decision), new RegExp(`pending: ${requestId}`));
+    await run.decide("ship", { ...decision, approved: false, requestId });
     assert.deepEqual(await run.result(), [{ by: "dana", reason: "because" }, ["dana", "because"], "TimeoutError"]);
   });
 

@@ -20,6 +20,7 @@ from agentnode import Agent, Context, current_context
 from coord.client import OutputChunk, TaskState
 from coord.integrations.langgraph import run_graph
 from tests.support.deployments import check_state
+from tests.support.questions import answer_next
 
 pytestmark = pytest.mark.slow
 started: list[str] = []
@@ -199,7 +200,7 @@ async def test_an_answer_counts_once_across_a_pause(cluster, deploys):
     await workers.stop()
     cluster.work(application(chain(ask, *[node("d")] * deploys).compile())[0])
     await handle.resume()
-    await handle.signal("resume", "no")
+    await answer_next(cluster, handle, "no")
     assert await handle.result(timeout_ms=600_000) == ["yes", "no", *"d" * deploys]
     assert started == [*"bc", *"d" * deploys]
 

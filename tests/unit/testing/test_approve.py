@@ -137,7 +137,7 @@ async def test_concurrent_requests_get_their_own_decisions_through_any_crash(sam
         handle = await ask_all.submit(["a", "b", "c"])
         await cluster.advance(60)
         assert await pending(cluster) == ["a", "b", "c"]
-        with pytest.raises(InvalidArgumentError, match="3 pending requests"):
+        with pytest.raises(InvalidArgumentError, match=r"\(pending: \d+, \d+, \d+\)"):
             await handle.decide("send")
         ids = {one.summary: one.request_id for one in await cluster.client.tasks.approvals()}
         await handle.decide("send", request_id=ids["c"])
@@ -181,7 +181,7 @@ async def test_a_stale_decision_does_not_answer_the_next_request(cluster, restar
     handle = await insist.submit()
     for _ in range(3):
         seen = await handle.wait_for_approval("send")
-        await handle.decide("send", False)
+        await handle.decide("send", False, request_id=seen.request_id)
         assert await pending(cluster) == ["same"]
         with pytest.raises(FailedPreconditionError):
             await handle.decide("send", request_id=seen.request_id)
@@ -389,7 +389,7 @@ async def test_each_turn_of_a_mailbox_agent_asks_again_and_leaves_nothing_behind
         await client.mailboxes.send("desk/ann", "hi")
         assert await pending(cluster) == ["hi"]
         (request,) = await client.tasks.approvals()
-        await client.tasks.decide(request.task_id, "send", approve=approve, by="bob", reason="no")
+        await client.tasks.decide(request.task_id, "send", approve=approve, request_id=request.request_id, by="bob", reason="no")
     assert await pending(cluster) == []
     assert seen == ["hi", "bob: no", "hi"]
     assert [one.key for one in await client.journal.read(request.task_id)] == ["restart"]

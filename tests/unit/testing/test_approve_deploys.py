@@ -69,7 +69,7 @@ async def test_a_rerun_asks_again(cluster, decided):
     assert await tasks.approval_content(new) == {"7": [{"amount": 900}]}
     with pytest.raises(FailedPreconditionError):
         await handle.decide("pay", request_id=old.request_id, by="late")
-    await handle.decide("pay")
+    await handle.decide("pay", request_id=new.request_id)
     assert await handle.result() == 900
 
 
@@ -116,6 +116,6 @@ async def test_a_rerun_asks_again_for_every_decision_made_after_the_changed_step
     assert (await handle.wait_for_approval("second", timeout_ms=60_000)).summary == "NEW"
     checked_state(cluster)
     assert [one.name for one in await cluster.client.tasks.approvals()] == ["second", "first"]
-    await handle.decide("first")
-    await handle.decide("second")
+    for one in reversed(await cluster.client.tasks.approvals()):
+        await handle.decide(one.name, request_id=one.request_id)
     assert await handle.result() == ["a", "NEW"]

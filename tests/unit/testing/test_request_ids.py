@@ -84,7 +84,7 @@ async def test_a_discarded_request_counts(cluster: LocalCluster) -> None:
     handle = await strict_clerk.submit()
     await decide_first(handle, approve=False)
     await cluster.advance(minutes=1)
-    await Shell(cluster.client.endpoints).run(f"coord task retry {handle.task_id} --from 1")
+    await Shell(cluster.client.endpoints).run(f"coord task retry {handle.task_id} --from 1 --yes")
     await needs_its_id(handle)
 
 

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file coord/v1/wait.proto.
  */
 export const file_coord_v1_wait: GenFile = /*@__PURE__*/
-  fileDesc("ChNjb29yZC92MS93YWl0LnByb3RvEghjb29yZC52MSLxAQoOU3VzcGVuZFJlcXVlc3QSJwoGaGVhZGVyGAEgASgLMhcuY29vcmQudjEuUmVxdWVzdEhlYWRlchIPCgd0YXNrX2lkGAIgASgJEhUKDWZlbmNpbmdfdG9rZW4YAyABKAQSCwoDa2V5GAQgASgJEg8KB3NpZ25hbHMYBSADKAkSFwoKdGltZW91dF9tcxgGIAEoBEgAiAEBEhgKEGtlZXBfY29uY3VycmVuY3kYByABKAgSGwoOam91cm5hbF9sZW5ndGgYPCABKARIAYgBAUINCgtfdGltZW91dF9tc0IRCg9fam91cm5hbF9sZW5ndGgiYgoPU3VzcGVuZFJlc3BvbnNlEigKBmhlYWRlchgBIAEoCzIYLmNvb3JkLnYxLlJlc3BvbnNlSGVhZGVyEiUKBWVuZGVkGAIgASgLMhYuY29vcmQudjEuSm91cm5hbEVudHJ5IrgBCg1TaWduYWxSZXF1ZXN0EicKBmhlYWRlchgBIAEoCzIXLmNvb3JkLnYxLlJlcXVlc3RIZWFkZXISDwoHdGFza19pZBgCIAEoCRIMCgRuYW1lGAMgASgJEg0KBXZhbHVlGAQgASgMEhEKCXNpZ25hbF9pZBgFIAEoCRIjCgdyZWNlaXB0GKICIAEoCzIRLmNvb3JkLnYxLlJlY2VpcHQSGAoPZm9sbG93X3JlcGxhY2VkGKMCIAEoCCJYCg5TaWduYWxSZXNwb25zZRIoCgZoZWFkZXIYASABKAsyGC5jb29yZC52MS5SZXNwb25zZUhlYWRlchINCgVrbm93bhgCIAEoCBINCgV3b2tlbhgDIAEoCCK5AQoWUmVxdWVzdEFwcHJvdmFsUmVxdWVzdBInCgZoZWFkZXIYASABKAsyFy5jb29yZC52MS5SZXF1ZXN0SGVhZGVyEiMKBGNhbGwYAiABKAsyFS5jb29yZC52MS5Kb3VybmFsQ2FsbBIMCgRuYW1lGAMgASgJEg8KB2NvbnRlbnQYBCABKAwSDwoHc3VtbWFyeRgFIAEoCRINCgVyb2xlcxgGIAMoCRISCgp0aW1lb3V0X21zGAcgASgEIm0KF1JlcXVlc3RBcHByb3ZhbFJlc3BvbnNlEigKBmhlYWRlchgBIAEoCzIYLmNvb3JkLnYxLlJlc3BvbnNlSGVhZGVyEigKCHJlY29yZGVkGAIgASgLMhYuY29vcmQudjEuSm91cm5hbEVudHJ5IqABChVEZWNpZGVBcHByb3ZhbFJlcXVlc3QSJwoGaGVhZGVyGAEgASgLMhcuY29vcmQudjEuUmVxdWVzdEhlYWRlchIPCgd0YXNrX2lkGAIgASgJEgwKBG5hbWUYAyABKAkSDwoHYXBwcm92ZRgEIAEoCBISCgpyZXF1ZXN0X2lkGAUgASgEEgoKAmJ5GAYgASgJEg4KBnJlYXNvbhgHIAEoCSJWChZEZWNpZGVBcHByb3ZhbFJlc3BvbnNlEigKBmhlYWRlchgBIAEoCzIYLmNvb3JkLnYxLlJlc3BvbnNlSGVhZGVyEhIKCnJlcXVlc3RfaWQYAiABKAQysQIKBVdhaXRzEj4KB1N1c3BlbmQSGC5jb29yZC52MS5TdXNwZW5kUmVxdWVzdBoZLmNvb3JkLnYxLlN1c3BlbmRSZXNwb25zZRI7CgZTaWduYWwSFy5jb29yZC52MS5TaWduYWxSZXF1ZXN0GhguY29vcmQudjEuU2lnbmFsUmVzcG9uc2USVgoPUmVxdWVzdEFwcHJvdmFsEiAuY29vcmQudjEuUmVxdWVzdEFwcHJvdmFsUmVxdWVzdBohLmNvb3JkLnYxLlJlcXVlc3RBcHByb3ZhbFJlc3BvbnNlElMKDkRlY2lkZUFwcHJvdmFsEh8uY29vcmQudjEuRGVjaWRlQXBwcm92YWxSZXF1ZXN0GiAuY29vcmQudjEuRGVjaWRlQXBwcm92YWxSZXNwb25zZUIqCghjb29yZC52MUIEV2FpdFoYY29vcmRwYi9jb29yZC92MTtjb29yZHYxYgZwcm90bzM", [file_coord_v1_common, file_coord_v1_journal]);
+  fileDesc("ChNjb29yZC92MS93YWl0LnByb3RvEghjb29yZC52MSLxAQoOU3VzcGVuZFJlcXVlc3QSJwoGaGVhZGVyGAEgASgLMhcuY29vcmQudjEuUmVxdWVzdEhlYWRlchIPCgd0YXNrX2lkGAIgASgJEhUKDWZlbmNpbmdfdG9rZW4YAyABKAQSCwoDa2V5GAQgASgJEg8KB3NpZ25hbHMYBSADKAkSFwoKdGltZW91dF9tcxgGIAEoBEgAiAEBEhgKEGtlZXBfY29uY3VycmVuY3kYByABKAgSGwoOam91cm5hbF9sZW5ndGgYPCABKARIAYgBAUINCgtfdGltZW91dF9tc0IRCg9fam91cm5hbF9sZW5ndGgiYgoPU3VzcGVuZFJlc3BvbnNlEigKBmhlYWRlchgBIAEoCzIYLmNvb3JkLnYxLlJlc3BvbnNlSGVhZGVyEiUKBWVuZGVkGAIgASgLMhYuY29vcmQudjEuSm91cm5hbEVudHJ5IrgBCg1TaWduYWxSZXF1ZXN0EicKBmhlYWRlchgBIAEoCzIXLmNvb3JkLnYxLlJlcXVlc3RIZWFkZXISDwoHdGFza19pZBgCIAEoCRIMCgRuYW1lGAMgASgJEg0KBXZhbHVlGAQgASgMEhEKCXNpZ25hbF9pZBgFIAEoCRIjCgdyZWNlaXB0GKICIAEoCzIRLmNvb3JkLnYxLlJlY2VpcHQSGAoPZm9sbG93X3JlcGxhY2VkGKMCIAEoCCJYCg5TaWduYWxSZXNwb25zZRIoCgZoZWFkZXIYASABKAsyGC5jb29yZC52MS5SZXNwb25zZUhlYWRlchINCgVrbm93bhgCIAEoCBINCgV3b2tlbhgDIAEoCCK5AQoWUmVxdWVzdEFwcHJvdmFsUmVxdWVzdBInCgZoZWFkZXIYASABKAsyFy5jb29yZC52MS5SZXF1ZXN0SGVhZGVyEiMKBGNhbGwYAiABKAsyFS5jb29yZC52MS5Kb3VybmFsQ2FsbBIMCgRuYW1lGAMgASgJEg8KB2NvbnRlbnQYBCABKAwSDwoHc3VtbWFyeRgFIAEoCRINCgVyb2xlcxgGIAMoCRISCgp0aW1lb3V0X21zGAcgASgEIm0KF1JlcXVlc3RBcHByb3ZhbFJlc3BvbnNlEigKBmhlYWRlchgBIAEoCzIYLmNvb3JkLnYxLlJlc3BvbnNlSGVhZGVyEigKCHJlY29yZGVkGAIgASgLMhYuY29vcmQudjEuSm91cm5hbEVudHJ5IqABChVEZWNpZGVBcHByb3ZhbFJlcXVlc3QSJwoGaGVhZGVyGAEgASgLMhcuY29vcmQudjEuUmVxdWVzdEhlYWRlchIPCgd0YXNrX2lkGAIgASgJEgwKBG5hbWUYAyABKAkSDwoHYXBwcm92ZRgEIAEoCBISCgpyZXF1ZXN0X2lkGAUgASgEEgoKAmJ5GAYgASgJEg4KBnJlYXNvbhgHIAEoCSJWChZEZWNpZGVBcHByb3ZhbFJlc3BvbnNlEigKBmhlYWRlchgBIAEoCzIYLmNvb3JkLnYxLlJlc3BvbnNlSGVhZGVyEhIKCnJlcXVlc3RfaWQYAiABKAQihgEKGExpc3RUYXNrQXBwcm92YWxzUmVxdWVzdBIPCgd0YXNrX2lkGAEgASgJEgwKBHR5cGUYAiABKAkSEQoJZGVjaWRhYmxlGAMgASgIEg0KBWxpbWl0GAQgASgNEhUKDW5leHRfcmV2aXNpb24YBSABKAQSEgoKbmV4dF9lbnRyeRgGIAEoBCLQAQoMVGFza0FwcHJvdmFsEg8KB3Rhc2tfaWQYASABKAkSDQoFcXVldWUYAiABKAkSDAoEdHlwZRgDIAEoCRIMCgRuYW1lGAQgASgJEhIKCnJlcXVlc3RfaWQYBSABKAQSDQoFZW50cnkYBiABKAQSDwoHc3VtbWFyeRgHIAEoCRIVCg1zaW5jZV91bml4X21zGAggASgEEhMKC2R1ZV91bml4X21zGAkgASgEEg0KBXJvbGVzGAogAygJEhUKDWNhbm5vdF9kZWNpZGUYCyABKAkimQEKGUxpc3RUYXNrQXBwcm92YWxzUmVzcG9uc2USKAoGaGVhZGVyGAEgASgLMhguY29vcmQudjEuUmVzcG9uc2VIZWFkZXISJwoHcGVuZGluZxgCIAMoCzIWLmNvb3JkLnYxLlRhc2tBcHByb3ZhbBIVCg1uZXh0X3JldmlzaW9uGAMgASgEEhIKCm5leHRfZW50cnkYBCABKAQyiwMKBVdhaXRzEj4KB1N1c3BlbmQSGC5jb29yZC52MS5TdXNwZW5kUmVxdWVzdBoZLmNvb3JkLnYxLlN1c3BlbmRSZXNwb25zZRI7CgZTaWduYWwSFy5jb29yZC52MS5TaWduYWxSZXF1ZXN0GhguY29vcmQudjEuU2lnbmFsUmVzcG9uc2USVgoPUmVxdWVzdEFwcHJvdmFsEiAuY29vcmQudjEuUmVxdWVzdEFwcHJvdmFsUmVxdWVzdBohLmNvb3JkLnYxLlJlcXVlc3RBcHByb3ZhbFJlc3BvbnNlElMKDkRlY2lkZUFwcHJvdmFsEh8uY29vcmQudjEuRGVjaWRlQXBwcm92YWxSZXF1ZXN0GiAuY29vcmQudjEuRGVjaWRlQXBwcm92YWxSZXNwb25zZRJYCg1MaXN0QXBwcm92YWxzEiIuY29vcmQudjEuTGlzdFRhc2tBcHByb3ZhbHNSZXF1ZXN0GiMuY29vcmQudjEuTGlzdFRhc2tBcHByb3ZhbHNSZXNwb25zZUIqCghjb29yZC52MUIEV2FpdFoYY29vcmRwYi9jb29yZC92MTtjb29yZHYxYgZwcm90bzM", [file_coord_v1_common, file_coord_v1_journal]);
 
 /**
  * @generated from message coord.v1.SuspendRequest
@@ -294,7 +294,7 @@ export type DecideApprovalRequest = Message<"coord.v1.DecideApprovalRequest"> & 
   approve: boolean;
 
   /**
-   * The request that the person saw; 0 = the only pending one with this name.
+   * The request that the person saw. It may be 0 only for the task's first request with this name.
    *
    * @generated from field: uint64 request_id = 5;
    */
@@ -341,6 +341,165 @@ export type DecideApprovalResponse = Message<"coord.v1.DecideApprovalResponse"> 
  */
 export const DecideApprovalResponseSchema: GenMessage<DecideApprovalResponse> = /*@__PURE__*/
   messageDesc(file_coord_v1_wait, 7);
+
+/**
+ * @generated from message coord.v1.ListTaskApprovalsRequest
+ */
+export type ListTaskApprovalsRequest = Message<"coord.v1.ListTaskApprovalsRequest"> & {
+  /**
+   * Filter by task ID.
+   *
+   * @generated from field: string task_id = 1;
+   */
+  taskId: string;
+
+  /**
+   * Filter by task type.
+   *
+   * @generated from field: string type = 2;
+   */
+  type: string;
+
+  /**
+   * Return only what the caller may decide.
+   *
+   * @generated from field: bool decidable = 3;
+   */
+  decidable: boolean;
+
+  /**
+   * @generated from field: uint32 limit = 4;
+   */
+  limit: number;
+
+  /**
+   * Paging: copy both fields from the previous response.
+   *
+   * @generated from field: uint64 next_revision = 5;
+   */
+  nextRevision: bigint;
+
+  /**
+   * @generated from field: uint64 next_entry = 6;
+   */
+  nextEntry: bigint;
+};
+
+/**
+ * Describes the message coord.v1.ListTaskApprovalsRequest.
+ * Use `create(ListTaskApprovalsRequestSchema)` to create a new message.
+ */
+export const ListTaskApprovalsRequestSchema: GenMessage<ListTaskApprovalsRequest> = /*@__PURE__*/
+  messageDesc(file_coord_v1_wait, 8);
+
+/**
+ * @generated from message coord.v1.TaskApproval
+ */
+export type TaskApproval = Message<"coord.v1.TaskApproval"> & {
+  /**
+   * @generated from field: string task_id = 1;
+   */
+  taskId: string;
+
+  /**
+   * @generated from field: string queue = 2;
+   */
+  queue: string;
+
+  /**
+   * @generated from field: string type = 3;
+   */
+  type: string;
+
+  /**
+   * @generated from field: string name = 4;
+   */
+  name: string;
+
+  /**
+   * @generated from field: uint64 request_id = 5;
+   */
+  requestId: bigint;
+
+  /**
+   * The number of the journal entry whose outcome is the content.
+   *
+   * @generated from field: uint64 entry = 6;
+   */
+  entry: bigint;
+
+  /**
+   * The beginning of the content.
+   *
+   * @generated from field: string summary = 7;
+   */
+  summary: string;
+
+  /**
+   * @generated from field: uint64 since_unix_ms = 8;
+   */
+  sinceUnixMs: bigint;
+
+  /**
+   * When the request times out; 0 = never.
+   *
+   * @generated from field: uint64 due_unix_ms = 9;
+   */
+  dueUnixMs: bigint;
+
+  /**
+   * @generated from field: repeated string roles = 10;
+   */
+  roles: string[];
+
+  /**
+   * Why the caller cannot decide; empty if it can.
+   *
+   * @generated from field: string cannot_decide = 11;
+   */
+  cannotDecide: string;
+};
+
+/**
+ * Describes the message coord.v1.TaskApproval.
+ * Use `create(TaskApprovalSchema)` to create a new message.
+ */
+export const TaskApprovalSchema: GenMessage<TaskApproval> = /*@__PURE__*/
+  messageDesc(file_coord_v1_wait, 9);
+
+/**
+ * @generated from message coord.v1.ListTaskApprovalsResponse
+ */
+export type ListTaskApprovalsResponse = Message<"coord.v1.ListTaskApprovalsResponse"> & {
+  /**
+   * @generated from field: coord.v1.ResponseHeader header = 1;
+   */
+  header?: ResponseHeader | undefined;
+
+  /**
+   * @generated from field: repeated coord.v1.TaskApproval pending = 2;
+   */
+  pending: TaskApproval[];
+
+  /**
+   * The start of the next page, which even an empty page may have; a revision of 0 = no more pages.
+   *
+   * @generated from field: uint64 next_revision = 3;
+   */
+  nextRevision: bigint;
+
+  /**
+   * @generated from field: uint64 next_entry = 4;
+   */
+  nextEntry: bigint;
+};
+
+/**
+ * Describes the message coord.v1.ListTaskApprovalsResponse.
+ * Use `create(ListTaskApprovalsResponseSchema)` to create a new message.
+ */
+export const ListTaskApprovalsResponseSchema: GenMessage<ListTaskApprovalsResponse> = /*@__PURE__*/
+  messageDesc(file_coord_v1_wait, 10);
 
 /**
  * Suspends tasks and delivers signals.
@@ -390,6 +549,16 @@ export const Waits: GenService<{
     methodKind: "unary";
     input: typeof DecideApprovalRequestSchema;
     output: typeof DecideApprovalResponseSchema;
+  },
+  /**
+   * Lists the pending requests in the queues that the caller may read, newest task first.
+   *
+   * @generated from rpc coord.v1.Waits.ListApprovals
+   */
+  listApprovals: {
+    methodKind: "unary";
+    input: typeof ListTaskApprovalsRequestSchema;
+    output: typeof ListTaskApprovalsResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_coord_v1_wait, 0);
