@@ -497,7 +497,9 @@ async def test_an_agent_that_fails_after_its_call_is_not_repeated(origin, monkey
         request = await handle.wait_for_approval("tool")
         again = await cluster.client.tasks.approval_content(request)
         assert again == {"call": CALL, "warning": jobs.INTERRUPTED}
-        await handle.decide("tool", approve=False, request_id=request.request_id, reason="Once is enough.")
+        await handle.decide(
+            "tool", approve=False, request_id=request.request_id, reason="Once is enough."
+        )
         assert await handle.result() == jobs.Outcome("The call is rejected. Once is enough.", None)
 
 

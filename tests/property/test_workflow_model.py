@@ -20,6 +20,7 @@ from hypothesis.stateful import (
 
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
+from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
@@ -45,7 +46,7 @@ from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.redrive import RedriveWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
-from coord.core.workflows.queries.views import get_workflow, workflow_nodes
+from coord.core.workflows.queries.views import get_workflow, request_id_of, workflow_nodes
 from tests.support.core_rows import read_rows
 from tests.support.flow_definitions import SIGNALS, commits, definitions, digest_of
 from tests.support.flow_model import TERMINAL
@@ -223,7 +224,8 @@ class Workflows(RuleBasedStateMachine):
         ]
         if asked:
             flow, node = asked[pick % len(asked)]
-            self.do(Decide(flow, node, approve, b"", user))
+            request_id = request_id_of(self.machine.state, flow, node, DEFAULT_NAMESPACE)
+            self.do(Decide(flow, node, approve, b"", user, request_id))
             self.model.decide(flow, node, approve, user)
 
     @precondition(lambda self: self.model.flows)

@@ -146,7 +146,7 @@ class ResumingModel(FlowModel):
             if is_work and node.opened and not node.inherited:
                 node.state, node.goal, node.why = "OPEN", "", ""
             else:
-                fresh = ModelNode(node.spec, node.parent, node.unit, approvals=node.approvals)
+                fresh = ModelNode(node.spec, node.parent, node.unit)
                 flow.nodes[node.spec.name] = fresh
         for name in flow.open():
             self._continue(flow, flow.nodes[name])

@@ -440,9 +440,10 @@ class Workflows:
     ) -> NodeState:
         """Approve or reject an approval, and return its node's state, which stays OPEN while more
         decisions are needed. `by` names the approver; a secured cluster uses the authenticated
-        user. Each name counts once toward the quorum, and all unnamed approvers count as one. Pass
-        the `request_id` that the person saw. It is required once a retry has opened the approval
-        again.
+        user. Each name counts once toward the quorum, and all unnamed approvers count as one.
+
+        Pass the `request_id` that the person saw. It is required once a retry has opened the
+        approval again.
 
         Raises FailedPreconditionError if the approval is not open (see `wait_for_approval`) or the
         same user already made the opposite decision. Raises PermissionDeniedError if the user may

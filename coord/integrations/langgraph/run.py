@@ -302,7 +302,7 @@ class _Run:
             except ValueError:  # too large; the journal has it
                 self.ctx.emit({"interrupt": {"id": question["id"]}})
         turn = {"interrupts": questions, "code": self.code}
-        is_first = all([is_first_question(self.ctx, self.signal, one["id"]) for one in questions])
+        is_first = all(is_first_question(self.ctx, self.signal, one["id"]) for one in questions)
         return turn if is_first or is_spared(self.ctx) else {**turn, "needs_id": True}
 
     def _with_id(self, question: dict[str, Any]) -> dict[str, Any]:

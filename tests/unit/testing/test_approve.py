@@ -389,7 +389,14 @@ async def test_each_turn_of_a_mailbox_agent_asks_again_and_leaves_nothing_behind
         await client.mailboxes.send("desk/ann", "hi")
         assert await pending(cluster) == ["hi"]
         (request,) = await client.tasks.approvals()
-        await client.tasks.decide(request.task_id, "send", approve=approve, request_id=request.request_id, by="bob", reason="no")
+        await client.tasks.decide(
+            request.task_id,
+            "send",
+            approve=approve,
+            request_id=request.request_id,
+            by="bob",
+            reason="no",
+        )
     assert await pending(cluster) == []
     assert seen == ["hi", "bob: no", "hi"]
     assert [one.key for one in await client.journal.read(request.task_id)] == ["restart"]
