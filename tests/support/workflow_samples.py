@@ -190,8 +190,10 @@ WORKFLOW_SAMPLES: dict[K, tuple[Message, Command]] = {
         SignalWorkflow("w1", "s", b"v", "i"),
     ),
     K.DECIDE: (
-        pb.DecideRequest(header=HEADER, id="w1", node="c", approve=True, answer=b"a", by="ann"),
-        Decide("w1", "c", True, b"a", "ann"),
+        pb.DecideRequest(
+            header=HEADER, id="w1", node="c", approve=True, answer=b"a", by="ann", request_id=7
+        ),
+        Decide("w1", "c", True, b"a", "ann", 7),
     ),
     K.CONTROL_WORKFLOW: (
         pb.ControlWorkflowRequest(

@@ -152,7 +152,7 @@ async def test_each_ctx_exec_of_a_tool_runs_once_despite_an_interrupt(fleet):
 
     handle = await fleet.start(handler({"work": [[("publish", {})]] * 2}, tools_on=tools))
     for _ in range(2):
-        await fleet.signal(handle, "resume")
+        await fleet.signal(handle, (await handle.info()).waits_for[0])
     assert await fleet.result(handle) == ["xx|xxxx", {"log": "xxxx"}]
 
 

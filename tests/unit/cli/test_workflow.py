@@ -333,7 +333,7 @@ def test_an_answer_says_what_has_come_of_it(cli: Cli, monkeypatch: pytest.Monkey
 
     said = decide("--approve", NodeState.OPEN, None, ann=True, bob=True)
     assert said == "ok of r1 is approved by ann, bob; 1 more must approve\n"
-    assert cli.client.calls[0][2] == {"approve": True, "answer": b"", "by": "ann"}
+    assert cli.client.calls[0][2] == {"approve": True, "answer": b"", "request_id": 0, "by": "ann"}
     node = WorkflowNode("ok", NodeState.OPEN, kind="approve", quorum=1, question="May it be?")
     cli.client.replies["workflows.get"] = workflow(nodes=(node,))
     assert "waiting for a decision: May it be?" in cli("workflow", "get", "r1").out

@@ -188,7 +188,7 @@ async def test_a_stale_decision_does_not_answer_the_next_request(cluster, restar
     if restarts:
         with pytest.raises(FailedPreconditionError, match="discarded"):
             await cluster.client.tasks.approval_content(seen)
-    await handle.decide("send")
+    await handle.decide("send", request_id=(await handle.wait_for_approval("send")).request_id)
     await handle.result()
 
 

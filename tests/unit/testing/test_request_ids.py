@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import pytest
 
 from agentnode import Agent, Context, Retry, WaitTimeoutError, hours
 from coord.client import FailedPreconditionError, InvalidArgumentError, NodeState
+from coord.core.base.levels import REQUEST_IDS_LEVEL
+from coord.node.rpc import server
+from coord.node.runtime.driver import Driver
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
 from tests.support.pages import Shell
@@ -86,6 +90,17 @@ async def test_a_discarded_request_counts(cluster: LocalCluster) -> None:
     await cluster.advance(minutes=1)
     await Shell(cluster.client.endpoints).run(f"coord task retry {handle.task_id} --from 1 --yes")
     await needs_its_id(handle)
+
+
+async def test_a_run_that_began_at_the_last_level_needs_no_id(monkeypatch) -> None:
+    monkeypatch.setattr(server, "Driver", partial(Driver, founding_level=REQUEST_IDS_LEVEL - 1))
+    async with LocalCluster() as cluster:
+        cluster.work(agent)
+        handle = await refunds.submit(["refund", "refund"])
+        await decide_first(handle)
+        await Shell(cluster.client.endpoints).run("coord cluster level raise --yes")
+        await decide_first(handle)
+        assert await handle.result() == ["refund 0", "refund 1"]
 
 
 async def test_a_retried_approval_node_is_a_new_request(cluster: LocalCluster) -> None:

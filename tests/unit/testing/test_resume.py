@@ -255,7 +255,7 @@ async def test_an_approval_that_timed_out_opens_again(cluster: LocalCluster, sho
     cluster.work(shop.agent)
     handle = await failed(flow)
     assert await handle.redrive() == 1
-    await handle.decide("boss")
+    await handle.decide("boss", request_id=(await handle.wait_for_approval("boss")).request_id)
     assert await handle.result() == "pay()"
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import re
 from collections import Counter
 from datetime import timedelta
 
@@ -182,7 +183,9 @@ async def test_a_workflow_announces_its_approval_and_finishes_its_exit_handler(c
     await cluster.advance(seconds=5)
     await flow.handle("a b").decide("go")
     assert (await running, calls) == (2, [1, "clean"])
-    assert "coord workflow decide 'a b' go --approve" in capsys.readouterr().err
+    assert re.search(
+        r"coord workflow decide 'a b' go --request \d+ --approve", capsys.readouterr().err
+    )
 
 
 async def test_a_child_that_no_worker_serves_is_reported(cluster, capsys):

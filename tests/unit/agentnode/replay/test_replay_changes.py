@@ -264,7 +264,8 @@ async def test_other_content_for_an_approval_needs_a_rollback_or_a_new_decision(
     await app.resolve(**{how: True})
     if how == "rerun":
         assert (await app.task.status()).name == "SUSPENDED"
-        await app.task.decide("letter")
+        request = await app.task.wait_for_approval("letter")
+        await app.task.decide("letter", request_id=request.request_id)
     else:
         assert "--keep never skips a decision" in await app.parked()
         await app.deploy(body, "Dear")

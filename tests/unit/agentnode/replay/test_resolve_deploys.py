@@ -103,7 +103,8 @@ async def test_a_rerun_asks_for_approval_again():
         check_state(cluster)
         await cluster.advance(1)
         assert not (await tasks.get(run.task_id)).finished
-        await tasks.decide(run.task_id, "send", approve=True)
+        (request,) = await tasks.approvals()
+        await tasks.decide(run.task_id, "send", approve=True, request_id=request.request_id)
         assert await run.result() == "new draft"
 
 

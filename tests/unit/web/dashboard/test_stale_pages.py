@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from agentnode import QueueEvent
 from coord.client import NodeState, TaskSpec
 from coord.client.tasks.tasks import Tasks
 from coord.web.dashboard import reading
@@ -30,6 +31,19 @@ async def test_an_approval_applies_only_to_the_request_that_was_read() -> None:
         refused = await d.press(page, "Approve", decision="approve", status=400)
         assert "Reload" in refused["message"]
         assert (await workflows.get("w")).node("review").state is NodeState.OPEN
+
+
+async def test_the_link_of_a_notification_shows_only_its_own_request() -> None:
+    async with dashboard() as d:
+        workflows = d.cluster.client.workflows
+        await workflows.start(REFUND, input=b"5", workflow_id="w", retention_ms=1_000)
+        (first,) = await workflows.approvals()
+        named = {"workflow_id": "w", "name": "review", "request_id": first.request_id}
+        link = QueueEvent(id="e", kind="approval.pending", **named).url("")
+        assert link == f"/approval?workflow=w&node=review&request={first.request_id}"
+        await d.get("approval", workflow="w", node="review", request=first.request_id)
+        await reuse_id(d, "w")
+        await d.get("approval", workflow="w", node="review", request=first.request_id, status=404)
 
 
 async def test_a_task_that_was_retried_meanwhile_is_not_skipped() -> None:

@@ -63,7 +63,8 @@ async def test_the_reason_starts_with_what_differs_in_an_approval(app, content, 
     assert reason.partition(": ")[2].startswith(f"step 'approve review' has {expected}")
     assert "--rerun would discard it, even a rejection, and ask again" in reason
     await app.resolve(rerun=True)
-    await app.task.decide("review")
+    request = await app.task.wait_for_approval("review")
+    await app.task.decide("review", request_id=request.request_id)
     await app.cluster.advance(60)
     assert await app.result() == "approved"
 
