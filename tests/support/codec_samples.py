@@ -131,6 +131,7 @@ from coord.pb.workflow_pb2 import StartWorkflowRequest
 from tests.support.schedule_samples import DECLARER_FIELDS, OTHER_SCHEDULE_FIELDS, SCHEDULE_SAMPLES
 from tests.support.workflow_samples import (
     CLEANUP_SAMPLE,
+    DECISION_SAMPLE,
     KEYS_SAMPLE,
     LATER_FIELDS_6,
     LATER_FIELDS_7,
@@ -1534,6 +1535,7 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
 def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
+    first += [DECISION_SAMPLE]
     first += DECLARER_FIELDS
     returned = task_pb2.ReleaseRequest(header=HEADER)
     returned.items.add(task_id="t1", fencing_token=2, cause="PAYLOAD")

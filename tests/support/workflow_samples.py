@@ -190,10 +190,8 @@ WORKFLOW_SAMPLES: dict[K, tuple[Message, Command]] = {
         SignalWorkflow("w1", "s", b"v", "i"),
     ),
     K.DECIDE: (
-        pb.DecideRequest(
-            header=HEADER, id="w1", node="c", approve=True, answer=b"a", by="ann", request_id=7
-        ),
-        Decide("w1", "c", True, b"a", "ann", 7),
+        pb.DecideRequest(header=HEADER, id="w1", node="c", approve=True, answer=b"a", by="ann"),
+        Decide("w1", "c", True, b"a", "ann"),
     ),
     K.CONTROL_WORKFLOW: (
         pb.ControlWorkflowRequest(
@@ -311,6 +309,11 @@ CLEANUP_SAMPLE: tuple[K, Message, Command] = (
     PutDefinition(_WITH_CLEANUP_VALUE, *canonical(_WITH_CLEANUP)),
 )
 
+DECISION_SAMPLE: tuple[K, Message, Command] = (
+    K.DECIDE,
+    pb.DecideRequest(header=HEADER, id="w1", node="c", request_id=7),
+    Decide("w1", "c", False, request_id=7),
+)
 _KEY = pb.Argument(name="concurrency_key", input="a.b")
 _KEY_VALUE = Argument(ArgumentKind.INPUT, "concurrency_key", "a.b")
 _WITH_KEYS = pb.WorkflowDefinition(

@@ -98,7 +98,7 @@ async def test_a_run_that_began_at_the_last_level_needs_no_id(monkeypatch) -> No
         cluster.work(agent)
         handle = await refunds.submit(["refund", "refund"])
         await decide_first(handle)
-        await Shell(cluster.client.endpoints).run("coord cluster level raise --yes")
+        await Shell(cluster.client.endpoints).run("coord cluster level raise")
         await decide_first(handle)
         assert await handle.result() == ["refund 0", "refund 1"]
 
