@@ -309,6 +309,11 @@ CLEANUP_SAMPLE: tuple[K, Message, Command] = (
     PutDefinition(_WITH_CLEANUP_VALUE, *canonical(_WITH_CLEANUP)),
 )
 
+DECISION_SAMPLE: tuple[K, Message, Command] = (
+    K.DECIDE,
+    pb.DecideRequest(header=HEADER, id="w1", node="c", request_id=7),
+    Decide("w1", "c", False, request_id=7),
+)
 _KEY = pb.Argument(name="concurrency_key", input="a.b")
 _KEY_VALUE = Argument(ArgumentKind.INPUT, "concurrency_key", "a.b")
 _WITH_KEYS = pb.WorkflowDefinition(

@@ -358,6 +358,8 @@ OPEN_RUNS_LEVEL: Final = 15
 """A schedule that allows overlaps records its unfinished runs, for a later change of policy."""
 SPARING_LEVEL: Final = 15
 """New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""
+REQUEST_IDS_LEVEL: Final = 15
+"""Approval nodes have request IDs, and a decision on a repeated request needs its ID."""
 FOLLOW_CODE_LEVEL: Final = 15
 """Schedules, rates and budgets follow what the connected workers declare."""
 CHECKED_BUDGETS_LEVEL: Final = 15
