@@ -10,6 +10,7 @@ from coord.client import Client, StaleFencingTokenError, TaskFailedError
 from coord.client.sync import Client as BlockingClient
 from coord.replication.port import Role
 from coord.testing import LocalCluster
+from tests.integration.test_primitives import fail_over
 from tests.support.rpc import local_node
 from tests.support.strict import claiming_as_last_release
 from tests.support.virtual_time import on_virtual_time
@@ -40,11 +41,15 @@ async def test_a_loss_that_nobody_has_looked_for_raises(kind, is_notified):
     async with two_clients() as (_, client, other):
         async with BLOCKS[kind](client):
             await asyncio.sleep(60)
-        with pytest.raises(StaleFencingTokenError, match="'x' was lost before its block ended"):
+
+        async def lose():
             async with BLOCKS[kind](client) as held:
                 await take_away(other, held)
                 if is_notified:
                     await asyncio.sleep(1)
+
+        with pytest.raises(StaleFencingTokenError, match="'x' was lost before its block ended"):
+            await lose()
         assert not await other.locks.list()
 
 
@@ -65,9 +70,7 @@ async def test_an_outage_that_outlasts_the_session_is_a_loss():
     async with two_clients() as (node, client, _):
         with pytest.raises(StaleFencingTokenError, match="was lost"):
             async with client.locks.lock("x", ttl_ms=3_000):
-                node.replicator.set_role(Role.FOLLOWER)
-                await asyncio.sleep(60)
-                node.replicator.set_role(Role.LEADER)
+                await fail_over(node, 60)
 
 
 @on_virtual_time
@@ -77,10 +80,14 @@ async def test_what_is_not_reported_as_a_loss():
             await client.locks.release(grant)
         async with client.groups.member("x") as grant:  # a membership excludes nobody
             await take_away(other, grant)
+
+        async def fail(grant):
+            await take_away(other, grant)
+            raise KeyError
+
         with pytest.raises(KeyError):
             async with client.locks.lock("x") as grant:
-                await take_away(other, grant)
-                raise KeyError
+                await fail(grant)
 
 
 async def test_the_blocking_client():

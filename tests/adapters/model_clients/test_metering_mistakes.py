@@ -7,6 +7,7 @@ import json
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import pytest
@@ -27,6 +28,7 @@ from coord.integrations.openai_agents import run_agent
 from coord.integrations.usage import charge_usage, metered, rate_limits
 from coord.testing import LocalCluster
 from tests.adapters.model_clients.test_metered import QUESTION, Outcome, Provider, ask, in_step, run
+from tests.support.model_api import BASE_URL
 from tests.support.model_ways import GEMINI, GPT
 from tests.support.provider_formats import TEXT, event
 
@@ -151,12 +153,14 @@ async def test_the_model_attribute_of_a_wrapper_need_not_be_a_name() -> None:
 
 
 async def test_a_call_without_a_budget_in_a_pool_gets_a_warning() -> None:
-    ways = Provider().ways(budget=None)
+    options = {"base_url": BASE_URL, "api_key": "dummy"}
+    client = metered(openai.OpenAI(http_client=Provider().blocking_http, **options))
+    ask_model = partial(client.responses.create, model=GPT, input="Hi")
     threads._warn_of_thread.cache_clear()
 
     async def in_pool() -> None:
         for _ in range(2):
-            await asyncio.get_running_loop().run_in_executor(pool, ways.openai_blocking, "Hi")
+            await asyncio.get_running_loop().run_in_executor(pool, ask_model)
 
     async def body(ctx: Context) -> list[str]:
         with capture_logs() as logs:
