@@ -11,10 +11,6 @@ from contextlib import suppress
 
 import pytest
 
-from tests.support.extras import needs_extra
-
-needs_extra("model-tests")
-
 from agentnode import Agent, Concurrency, Context, days, key
 from coord.client import CoordError, LimitBudget
 from tests.adapters.model_clients.test_hard_budgets import PRICE, Provider, question

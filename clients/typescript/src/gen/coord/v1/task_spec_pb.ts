@@ -268,7 +268,8 @@ export type TaskSpec = Message<"coord.v1.TaskSpec"> & {
    * How long the task and its idempotency key are retained after it finishes. 0 = the default of 1
    * hour, except that a completed task and its result are purged after 10 minutes while its
    * idempotency key stays for the hour.
-   * By default, a dead task then stays without its key for up to 14 days.
+   * By default, while there is room, the key then stays for the rest of a day, and a dead task stays
+   * with its key for up to 14 days. The key of a called child or a cleanup stays only for the hour.
    *
    * @generated from field: uint64 retention_ms = 15;
    */
