@@ -21,6 +21,7 @@ from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
 from coord.client import CoordError, Parent
 from coord.common.records import dataclass
+from coord.workflow.sparing import register_sparing
 
 _LEASE_REFUSED: Final = frozenset({"STALE_FENCING_TOKEN", "TASK_NOT_CLAIMED"})
 _PARENT_REFUSED: Final = _LEASE_REFUSED | {"TASK_FINISHED", "TASK_NOT_FOUND"}
@@ -110,6 +111,9 @@ def is_caller_spared() -> bool:
     release."""
     attempt = _running()
     return is_outdated() if attempt is None else attempt.run.is_spared
+
+
+register_sparing(is_caller_spared)
 
 
 def check_id(name: str, given: str) -> None:

@@ -42,6 +42,7 @@ from coord.client import (
 )
 from coord.workflow.builder import Mappable
 from coord.workflow.bundle import Bundle
+from coord.workflow.decisions import decision_problems, reject_unless_spared
 from coord.workflow.problems import did_you_mean
 
 P = ParamSpec("P")
@@ -125,16 +126,26 @@ class WorkflowFunction(Generic[P, R]):
 
     def _discard_graph(self) -> None:
         """A notebook has replaced a function, whose options and types the graph may contain."""
-        for cached in ("definition", "_drawn"):
+        for cached in ("_bundle", "_drawn"):
             vars(self).pop(cached, None)
 
     def __repr__(self) -> str:
         return f"<workflow {self.name!r}>"
 
-    @functools.cached_property
+    @property
     def definition(self) -> Bundle:
         """The workflow's definition, with those of its child workflows. Raises DefinitionError
         listing every problem, and TypeError if the function uses its parameters as values."""
+        bundle = self._bundle
+        for one in bundle.all:
+            if one.warnings:  # it may have been built for a spared run
+                reject_unless_spared(
+                    decision_problems(one.definition, lambda name: f"{name}.approved")
+                )
+        return bundle
+
+    @functools.cached_property
+    def _bundle(self) -> Bundle:
         draft, output = self._drawn
         return draft.build(output)
 

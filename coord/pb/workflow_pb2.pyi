@@ -609,12 +609,14 @@ class WorkflowInfo(_message.Message):
     def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., version: _Optional[str] = ..., no_result: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: _Optional[bool] = ..., blocks_key: _Optional[bool] = ..., input: _Optional[bytes] = ..., forked_from: _Optional[str] = ..., forked_at: _Optional[str] = ..., resumes: _Optional[int] = ..., stuck: _Optional[str] = ..., trace_id: _Optional[str] = ...) -> None: ...
 
 class PutDefinitionRequest(_message.Message):
-    __slots__ = ("header", "definition")
+    __slots__ = ("header", "definition", "is_spared")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     DEFINITION_FIELD_NUMBER: _ClassVar[int]
+    IS_SPARED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     definition: WorkflowDefinition
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., definition: _Optional[_Union[WorkflowDefinition, _Mapping]] = ...) -> None: ...
+    is_spared: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., definition: _Optional[_Union[WorkflowDefinition, _Mapping]] = ..., is_spared: _Optional[bool] = ...) -> None: ...
 
 class PutDefinitionResponse(_message.Message):
     __slots__ = ("header", "digest", "version")

@@ -27,6 +27,7 @@ from coord.workflow.bundle import Bundle, depth_with, needed_by
 from coord.workflow.canonical import in_order
 from coord.workflow.compiling import compiled
 from coord.workflow.computed import Place, replace_options
+from coord.workflow.decisions import decision_problems, reject_unless_spared
 from coord.workflow.expressions import (
     Condition,
     Edge,
@@ -39,7 +40,7 @@ from coord.workflow.expressions import (
     Placeholder,
     path_of,
 )
-from coord.workflow.pitfalls import pitfalls_of, unknown_signals
+from coord.workflow.pitfalls import unknown_signals
 from coord.workflow.problems import DefinitionWarning, Problem
 from coord.workflow.strict_json import json_bytes
 
@@ -478,11 +479,18 @@ class WorkflowBuilder:
 
     def _warned(self, definition: pb.WorkflowDefinition) -> tuple[Problem, ...]:
         overridden = [one for node in self.nodes.values() for one in node._overridden()]
-        self._check_certain([*overridden, *unknown_signals(definition)])
-        found = (*overridden, *pitfalls_of(definition, in_python=True))
+        found = [*overridden, *unknown_signals(definition)]
+        self._check_certain(found)
+        found += reject_unless_spared(decision_problems(definition, self._decision_of))
         for problem in found:
             self.warn(problem.message)
-        return found
+        return tuple(found)
+
+    def _decision_of(self, approval: str) -> str:
+        """Return the expression that an error message shows for an approval's decision."""
+        variable = approval if approval.isidentifier() else "approval"
+        has_property = hasattr(type(self.nodes[approval]), "approved")
+        return f"{variable}.approved" if has_property else f'{variable}.facts["approved"]'
 
     def rename(self, node: NodeBuilder, name: str) -> None:
         """Rename a node. Raises ValueError if the name is taken or other nodes already refer to the

@@ -21,9 +21,10 @@ from typing import Any, Final
 from coord.common import textfiles
 from coord.workflow.bundle import Bundle, depth_with
 from coord.workflow.compiling import read_definition
+from coord.workflow.decisions import decision_problems, reject_unless_spared
 from coord.workflow.digest import DIGEST_LENGTH
 from coord.workflow.forms import MAX_DEPTH
-from coord.workflow.pitfalls import pitfalls_of
+from coord.workflow.pitfalls import unknown_signals
 from coord.workflow.problems import DefinitionError, Problem, shown
 from coord.workflow.problems import Path as Place
 from coord.workflow.syntax.counting import check_counts
@@ -147,9 +148,11 @@ def _bundle(
     definition, found = read_definition(document.data, depth_with(children))
     placed = [*document.problems, *problems, *found]
     if not placed:
-        warnings = [
-            replace(_with_mark(one, document), file=file) for one in pitfalls_of(definition)
-        ]
+        ignored, warnings = (
+            [replace(_with_mark(one, document), file=file) for one in find(definition)]
+            for find in (decision_problems, unknown_signals)
+        )
+        warnings += reject_unless_spared(ignored)
         return replace(Bundle.of(definition, children), warnings=tuple(warnings))
     marked = [one if one.line else _with_mark(one, document) for one in placed]
     named = [one if one.file else replace(one, file=file) for one in marked]

@@ -42,10 +42,11 @@ def definition_of(given: object) -> Bundle | str:
         return Bundle.of(given)
     if isinstance(given, Mapping):
         from coord.workflow.compiling import compiled  # loads pydantic, which takes long
-        from coord.workflow.pitfalls import pitfalls_of
+        from coord.workflow.decisions import decision_problems, reject_unless_spared
+        from coord.workflow.pitfalls import unknown_signals
 
         definition = compiled({**given})
-        _warn(pitfalls_of(definition))
+        _warn([*reject_unless_spared(decision_problems(definition)), *unknown_signals(definition)])
         return Bundle.of(definition)
     if isinstance(given, Path) or (isinstance(given, str) and _is_file(given)):
         from coord.workflow.files import read_file

@@ -22,6 +22,7 @@ from coord.client.workflows.definitions import (
 )
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
+from coord.workflow.sparing import is_caller_spared
 
 _SERVICE = "/coord.v1.Workflows/"
 PUT_DEFINITION = ClientMethod(
@@ -58,8 +59,10 @@ class StoredDefinitions:
     async def _put(
         self, definition: pb.WorkflowDefinition, timeout_ms: Duration | None
     ) -> StoredDefinition:
+        spared = is_caller_spared()
+
         def build(header: common_pb2.RequestHeader) -> pb.PutDefinitionRequest:
-            return pb.PutDefinitionRequest(header=header, definition=definition)
+            return pb.PutDefinitionRequest(header=header, definition=definition, is_spared=spared)
 
         reply = await self._core.write(PUT_DEFINITION, build, timeout_ms)
         return StoredDefinition(reply.digest, reply.version)

@@ -350,6 +350,8 @@ EXCLUSIVE_TYPES_LEVEL: Final = 15
 """A worker that starts is refused if another application's workers have one of its task types."""
 SPARING_LEVEL: Final = 15
 """New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""
+GATING_LEVEL: Final = 15
+"""A new definition is refused if a node ignores the decision of an approval that it follows."""
 FOLLOW_CODE_LEVEL: Final = 15
 """Schedules, rates and budgets follow what the connected workers declare."""
 DEFAULT_PINS_LEVEL: Final = 15

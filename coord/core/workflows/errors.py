@@ -47,6 +47,7 @@ class Obstacle(StrEnum):
     GUARD = "guard"
     OPTION = "option"
     LISTS = "lists"
+    FACT = "fact"
     DELETED = "deleted"
     TOO_LARGE = "too_large"
 
@@ -248,6 +249,7 @@ _OBSTACLES: Final = {
     Obstacle.GUARD: "a guard would stop node {0!a} again",
     Obstacle.OPTION: "its data has no valid value for a key, label or delay of node {0!a}",
     Obstacle.LISTS: "map {0!a} would get the same unusable lists again",
+    Obstacle.FACT: "the condition of node {0!a} would get the same unusable fact again",
     Obstacle.DELETED: "node {0!a} needs a result that was deleted with its queue",
     Obstacle.TOO_LARGE: "it has more than {0} nodes and items to examine",
 }

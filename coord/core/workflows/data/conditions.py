@@ -1,8 +1,8 @@
-"""Conditions over the facts of nodes: their evaluation, and warnings about unusable facts.
+"""Conditions over the facts of nodes: their evaluation, and the detection of unusable facts.
 
-A comparison is false if a node succeeded without setting the fact, or set it to a value of another
-type. That can hide a misspelt name, so the history and `explain` report such a comparison as a
-*doubt*."""
+A comparison is a *doubt* if a node succeeded without setting the fact, or set it to a value of
+another type. The condition then has no meaningful value, so its node fails. In a spared workflow
+the condition is evaluated anyway, and only the history and `explain` report the doubt."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.levels import MISSING_FACTS_LEVEL
 from coord.core.base.values import Ref
+from coord.core.tasks.sparing import is_spared
 from coord.core.workflows.data.json_text import is_list, is_null
 from coord.core.workflows.data.results import GATHERED, has_list, single_result
 from coord.core.workflows.definitions.graph import needed_of
@@ -31,6 +32,7 @@ from coord.core.workflows.state.records import (
     Facts,
     FlowNode,
     NodeState,
+    Reason,
     Why,
     Workflow,
 )
@@ -127,6 +129,8 @@ _SUCCEEDED: Final = frozenset(
     {NodeState.DONE, NodeState.COMPENSATING, NodeState.COMPENSATED, NodeState.COMPENSATION_FAILED}
 )
 _MAX_SHOWN: Final = 60
+UNUSABLE_FACT: Final = frozenset({Why.MISSING_FACT, Why.MISTYPED_FACT})
+_AFTER_A_ROUND: Final = UNUSABLE_FACT | {Why.LOOP}
 
 
 class Doubt(NamedTuple):
@@ -139,6 +143,10 @@ class Doubt(NamedTuple):
     @property
     def fact(self) -> str:
         return f"{self.comparison.node}.{self.comparison.name}"
+
+    @property
+    def reason(self) -> Reason:
+        return int(Why.MISSING_FACT if self.found is None else Why.MISTYPED_FACT), self.fact
 
 
 def _doubts_in(
@@ -165,24 +173,54 @@ def _doubts_in(
     return list(found.values())
 
 
-def note_doubts(
+def check_condition(
     ctx: Context, tables: FlowTables, workflow: Workflow, place: int, condition: Condition
+) -> Reason | None:
+    """Record the doubts about a `when` condition. Return why its node fails, or None."""
+    doubts = _doubts_in(tables, workflow, place, condition)
+    _note(ctx, tables, workflow, place, doubts)
+    return _failure(ctx, tables, workflow, condition, doubts)
+
+
+def check_loop(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, loop: Loop
+) -> Reason | None:
+    """Do the same for the `until` condition after a round of a loop. Until the last round, the
+    loop's own facts may be missing."""
+    is_last = node.iteration >= loop.max_iterations or condition_holds(tables, workflow, loop.until)
+    doubts = _doubts_in(tables, workflow, place, loop.until)
+    if not is_last:
+        name = tables.graph(workflow).nodes[place].name
+        doubts = [one for one in doubts if one.found is not None or one.comparison.node != name]
+    failure = _failure(ctx, tables, workflow, loop.until, doubts)
+    if failure is not None or (is_last and workflow.state in GOES_ON):
+        _note(ctx, tables, workflow, place, doubts)
+    return failure
+
+
+def _note(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, doubts: list[Doubt]
 ) -> None:
-    """Add the doubts about a condition that is being decided to the history."""
-    if ctx.level < MISSING_FACTS_LEVEL:
-        return
-    for doubt in _doubts_in(tables, workflow, place, condition):
+    for doubt in doubts if ctx.level >= MISSING_FACTS_LEVEL else ():
         kind = EventKind.FACT_MISSING if doubt.found is None else EventKind.FACT_MISTYPED
         note(ctx, tables, workflow, kind, place, detail=doubt.fact)
 
 
-def note_doubts_of_loop(
-    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, loop: Loop
-) -> None:
-    """Do the same after a round of a loop, if it is the last. Earlier rounds often set no facts."""
-    is_last = node.iteration >= loop.max_iterations or condition_holds(tables, workflow, loop.until)
-    if is_last and workflow.state in GOES_ON:
-        note_doubts(ctx, tables, workflow, place, loop.until)
+def _failure(
+    ctx: Context, tables: FlowTables, workflow: Workflow, condition: Condition, doubts: list[Doubt]
+) -> Reason | None:
+    """A condition also fails if it reads the facts of a node that failed for an unusable fact.
+    Otherwise an approval that failed this way would look like one that was not required."""
+    if is_spared(ctx, tables.tasks, workflow.serial):
+        return None
+    if doubts:
+        return doubts[0].reason
+    places = tables.graph(workflow).places
+    for one in facts_in(condition):
+        source = tables.nodes.get((workflow.serial, places[one.node]))
+        if source is not None and source.why[0] in UNUSABLE_FACT:
+            return source.why
+    return None
 
 
 def doubts_about(tables: FlowTables, workflow: Workflow, place: int) -> str:
@@ -195,7 +233,8 @@ def doubts_about(tables: FlowTables, workflow: Workflow, place: int) -> str:
     has_joined = node.held >= needed_of(spec) and not unended_needs(tables, workflow, place)
     if spec.when is not None and has_joined:
         found += _doubts_in(tables, workflow, place, spec.when)
-    if spec.loop is not None and (node.state is NodeState.DONE or node.why[0] == Why.LOOP):
+    has_failed = node.iteration > 0 and node.why[0] in _AFTER_A_ROUND
+    if spec.loop is not None and (node.state is NodeState.DONE or has_failed):
         found += _doubts_in(tables, workflow, place, spec.loop.until)
     texts = [_in_words(one) for one in found]
     if spec.map is not None and node.state is NodeState.DONE and not node.total:

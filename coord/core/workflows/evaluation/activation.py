@@ -11,7 +11,7 @@ from coord.core.base.values import Value
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.data.computed import read_by_options, task_of_node, values_of_node
-from coord.core.workflows.data.conditions import condition_holds, map_facts, note_doubts
+from coord.core.workflows.data.conditions import check_condition, condition_holds, map_facts
 from coord.core.workflows.data.declared import (
     declaration_of,
     declared_task,
@@ -111,7 +111,9 @@ def open_node(
     if spec.map is None and _waits_to_begin(ctx, tables, workflow, place, node, JobKind.OPEN):
         return
     if spec.when is not None and not gathered:
-        note_doubts(ctx, tables, workflow, place, spec.when)
+        if failure := check_condition(ctx, tables, workflow, place, spec.when):
+            end_node(ctx, tables, workflow, place, NodeState.FAILED, failure)
+            return
         if not condition_holds(tables, workflow, spec.when):
             end_node(ctx, tables, workflow, place, NodeState.SKIPPED)
             return

@@ -13,7 +13,7 @@ from coord.core.base.values import Value, inline_only
 from coord.core.blobs.attaching import INPUT, RESULT, pass_on
 from coord.core.tasks.sparing import spare_like
 from coord.core.workflows.data import legacy
-from coord.core.workflows.data.conditions import note_doubts_of_loop
+from coord.core.workflows.data.conditions import check_loop
 from coord.core.workflows.data.inputs import (
     MAX_INPUT_BYTES,
     Input,
@@ -33,7 +33,7 @@ from coord.core.workflows.data.results import (
     workflow_result,
     workflow_results,
 )
-from coord.core.workflows.definitions.model import Argument, ArgumentKind, Child, Loop
+from coord.core.workflows.definitions.model import Argument, ArgumentKind, Child
 from coord.core.workflows.errors import definition_not_found, reason_of
 from coord.core.workflows.evaluation.outcomes import count_unit, is_loop_done
 from coord.core.workflows.lifecycle.extending import holder_of_id
@@ -59,6 +59,7 @@ from coord.core.workflows.state.records import (
     NodeState,
     Part,
     Parts,
+    Reason,
     Why,
     Workflow,
     WorkflowState,
@@ -274,9 +275,11 @@ def _child_completed(
         node.facts = () if output is None else output.facts
     if loop is not None:
         node.committed = ctx.next_revision()
-        note_doubts_of_loop(ctx, tables, workflow, place, node, loop)
-        if workflow.state in GOES_ON and not is_loop_done(tables, workflow, loop):
-            _round_ended(ctx, tables, workflow, place, node, child, loop)
+        failure = check_loop(ctx, tables, workflow, place, node, loop)
+        if failure or (workflow.state in GOES_ON and not is_loop_done(tables, workflow, loop)):
+            if failure is None and node.iteration >= loop.max_iterations:
+                failure = (int(Why.LOOP), str(loop.max_iterations))
+            _round_ended(ctx, tables, workflow, place, node, child, failure)
             return
     results, loss = workflow_results(tables, child), _lost_output(ctx, tables, child)
     set_results(ctx, tables, workflow, node, results, loss)
@@ -299,9 +302,9 @@ def _round_ended(
     place: int,
     node: FlowNode,
     child: Workflow,
-    loop: Loop,
+    failure: Reason | None,
 ) -> None:
-    """Keep the result of a round after which the condition of its loop does not hold. The next
+    """Keep the result of a round after which its loop continues, or ends with `failure`. The next
     round gets it, and so does a compensation."""
     result, key = _outcome_of(ctx, tables, child), (workflow.serial, place, 0)
     if result is None:
@@ -312,9 +315,8 @@ def _round_ended(
         remove_outcome(ctx, tables, workflow, place, 0)
     keep_outcome(ctx, tables, workflow, place, 0, result)
     _, node.lost_data = _lost_output(ctx, tables, child)
-    if node.iteration >= loop.max_iterations:
-        why = (int(Why.LOOP), str(loop.max_iterations))
-        end_node(ctx, tables, workflow, place, NodeState.FAILED, why)
+    if failure is not None:
+        end_node(ctx, tables, workflow, place, NodeState.FAILED, failure)
         return
     node.workflow = 0
     note(ctx, tables, workflow, EventKind.REPEATED, place)

@@ -23,12 +23,14 @@ from coord.core.scheduling.needs import Demands, Needs
 from coord.core.tasks.commands.shared import limits_in
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.records import FlowPlace, Task
+from coord.core.tasks.sparing import is_spared
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows import legacy
 from coord.core.workflows.data.declared import (
     limits_declared_for,
 )
 from coord.core.workflows.data.results import items_wanted, maps_returned_lists
+from coord.core.workflows.definitions.decisions import check_added_approvals, check_decisions
 from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.definitions.model import (
     NODE_ARGUMENTS,
@@ -70,6 +72,7 @@ from coord.core.workflows.state.tables import (
     FlowTables,
     added_size,
     find_definition,
+    graphs_in,
 )
 
 _ITEMS_A_STEP: Final = 100  # of `Context.steps_left`: to take so many takes as long
@@ -88,6 +91,7 @@ def refuse_commit(ctx: Context, tables: FlowTables, task: Task, commit: Commit) 
         _check_kind(tables, workflow, task.flow, commit)
         or _check_guards(tables, workflow, task.flow.node, commit)
         or _check_children(ctx, tables, workflow, task, commit)
+        or _check_decisions(ctx, tables, task, commit.children)
         or _check_use(ctx, tables, task, commit)
         or _check_others(ctx, tables, workflow, commit)
     )
@@ -153,6 +157,21 @@ def _check_children(
             if not caller.may(Verb.SUBMIT, Thing.QUEUE, (ctx.namespace, queue)):
                 return denied(caller.user, Verb.SUBMIT, Thing.QUEUE, ctx.namespace)
     return None
+
+
+def _check_decisions(
+    ctx: Context, tables: FlowTables, task: Task, nodes: tuple[Node, ...]
+) -> Rejected | None:
+    """No node would run regardless of an approval among the added nodes."""
+    if not nodes or task.flow is None or is_spared(ctx, tables.tasks, task.serial):
+        return None
+    graph, graphs = (
+        tables.graph(tables.workflows[task.flow.workflow]),
+        graphs_in(tables, ctx.namespace),
+    )
+    return check_decisions("commit.children", nodes, graphs) or check_added_approvals(
+        graph, task.flow.node, nodes, graphs
+    )
 
 
 def _check_workflows(

@@ -14,7 +14,7 @@ from coord.core.journal.state import EntryState
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import OnExhausted
 from coord.core.tasks.states import COMPLETED, TaskState
-from coord.core.workflows.data.conditions import condition_holds, map_facts, note_doubts_of_loop
+from coord.core.workflows.data.conditions import check_loop, condition_holds, map_facts
 from coord.core.workflows.data.lost_inputs import check_task_input
 from coord.core.workflows.data.lost_results import lost_list
 from coord.core.workflows.definitions.model import Loop
@@ -130,9 +130,9 @@ def settle_single(
     """End a node whose task has completed, and all nodes that this has added have ended; or go on
     with its loop."""
     loop = tables.graph(workflow).nodes[place].loop
-    if loop is not None:
-        note_doubts_of_loop(ctx, tables, workflow, place, node, loop)
-    if loop is None or workflow.state not in GOES_ON or is_loop_done(tables, workflow, loop):
+    if loop is not None and (failure := check_loop(ctx, tables, workflow, place, node, loop)):
+        end_node(ctx, tables, workflow, place, NodeState.FAILED, failure, by)
+    elif loop is None or workflow.state not in GOES_ON or is_loop_done(tables, workflow, loop):
         end_node(ctx, tables, workflow, place, NodeState.DONE, by=by)
     elif node.iteration >= loop.max_iterations:
         why = (int(Why.LOOP), str(loop.max_iterations))

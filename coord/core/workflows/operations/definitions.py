@@ -14,7 +14,7 @@ from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.authors import author_in
 from coord.core.base.bounds import check_bytes, validate_name
 from coord.core.base.context import Context
-from coord.core.base.levels import DELETED_DEFINITIONS_LEVEL
+from coord.core.base.levels import DELETED_DEFINITIONS_LEVEL, GATING_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
@@ -26,6 +26,7 @@ from coord.core.workflows.data.declared import (
     check_author,
     limits_declared_for,
 )
+from coord.core.workflows.definitions.decisions import check_decisions
 from coord.core.workflows.definitions.model import Definition, digests_of, queues_of
 from coord.core.workflows.definitions.validation import check_definition
 from coord.core.workflows.errors import definition_not_found
@@ -33,13 +34,14 @@ from coord.core.workflows.evaluation.commits import limits_used_by
 from coord.core.workflows.lifecycle.instances import drop_if_unused, need_children
 from coord.core.workflows.operations.common import NODE_US, SERVICE, span_of_definition
 from coord.core.workflows.state.records import Stored
-from coord.core.workflows.state.tables import FlowTables, find_definition, stored_size
+from coord.core.workflows.state.tables import FlowTables, find_definition, graphs_in, stored_size
 
 
 @dataclass(slots=True)
 class PutDefinition:
     """`source`: the canonical bytes of the definition, of which `digest` is the SHA-256.
-    `before_level` returns both as computed by a build that predates the given feature level."""
+    `before_level` returns both as computed by a build that predates the given feature level.
+    `is_spared`: a spared run stores it (see `coord.core.tasks.sparing`)."""
 
     definition: Definition = field(hash=False)  # `digest` stands for it
     source: bytes = field(hash=False)
@@ -47,6 +49,7 @@ class PutDefinition:
     before_level: Callable[[int], tuple[bytes, str]] | None = field(
         default=None, compare=False, repr=False, hash=False
     )
+    is_spared: bool = field(default=False, hash=False)
 
 
 class DefinitionPut(NamedTuple):
@@ -101,6 +104,10 @@ def _put(ctx: Context, tables: FlowTables, command: PutDefinition) -> Rejected |
     for digest in sorted(digests_of(command.definition.nodes)):
         if find_definition(tables, ctx.namespace, digest) is None:
             return definition_not_found(digest)
+    if ctx.level >= GATING_LEVEL and not command.is_spared:
+        graphs = graphs_in(tables, ctx.namespace)
+        if refused := check_decisions("nodes", command.definition.nodes, graphs):
+            return refused
     # Deleted definitions do not count, because failed runs keep them for weeks.
     counts_deleted = ctx.level < DELETED_DEFINITIONS_LEVEL and stored is None
     limit = ctx.limits.max_definitions

@@ -21,6 +21,7 @@ from coord.core.domain import CommandSpec
 from coord.core.state import State
 from coord.core.tasks.holding import is_cleaned_up
 from coord.core.tasks.states import COMPLETED
+from coord.core.workflows.data.conditions import UNUSABLE_FACT
 from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.errors import Obstacle, node_not_open, not_resumable, workflow_busy
 from coord.core.workflows.evaluation.engine import follow
@@ -76,6 +77,8 @@ _FINAL: Final[dict[int, Obstacle]] = {
     Why.UNEQUAL_LISTS: Obstacle.LISTS,
     Why.TOO_MANY_ITEMS: Obstacle.LISTS,
     Why.INPUT_DELETED: Obstacle.LISTS,
+    Why.MISSING_FACT: Obstacle.FACT,
+    Why.MISTYPED_FACT: Obstacle.FACT,
     Why.RESULT_DELETED: Obstacle.DELETED,
     Why.INPUT_INCOMPLETE: Obstacle.DELETED,
 }
@@ -332,11 +335,15 @@ def _check_state(tables: FlowTables, workflow: Workflow, cancelled: bool) -> _Fo
 
 def _fork_point(tables: FlowTables, workflow: Workflow) -> str:
     """Return the node from which to fork a workflow that cannot be resumed: the first one that was
-    compensated, or else the one that failed, or else the first one without a result."""
+    compensated, or else the one that failed, or else the first one without a result. If a fact was
+    unusable, its node has to run again."""
     graph, rows = tables.graph(workflow), rows_of(tables, workflow)
     places = [place for place, node in rows.items() if node.state in UNDONE or node.cut]
     if workflow.why[0] == Why.NODE:
-        places.append(graph.places[workflow.why[1]])
+        failed = graph.places[workflow.why[1]]
+        why, fact = rows[failed].why
+        source = fact.rpartition(".")[0] if why in UNUSABLE_FACT else ""
+        places.append(graph.places.get(source, failed))
     declared = graph.children[NO_NODE]
     settled = {NodeState.DONE, NodeState.SKIPPED}
     places += [one for one in declared if one not in rows or rows[one].state not in settled]

@@ -48,6 +48,14 @@ _TEXTS: Final = {
     Why.KEY_IN_USE: "its concurrency key was in use by workflow {}",
     Why.MADE_WAY: "it was superseded by workflow {}, which has the same concurrency key",
     Why.NOT_A_LIST: "the map needs a list, but {} is missing or is not a JSON list",
+    Why.MISSING_FACT: (
+        "its condition uses the fact {}, which was not set: correct the name or the task, or test"
+        " whether the fact is present"
+    ),
+    Why.MISTYPED_FACT: (
+        "its condition compares the fact {} with a value of another type: correct the condition or"
+        " the task that sets the fact"
+    ),
     Why.LARGE_OPTION: (
         "cannot set {}: the cluster does not read values of more than 1 MiB, so take it from a"
         " fact or a smaller result"

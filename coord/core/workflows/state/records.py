@@ -134,6 +134,8 @@ class Why(IntEnum):
     INPUT_DELETED = 63  # the list or item with this name, in the input, was a deleted result
     RESULT_DELETED = 64  # it reads a result of the node with this name, which was deleted
     INPUT_INCOMPLETE = 65  # it reads the workflow's input, which lacks a deleted result
+    MISSING_FACT = 80  # its condition uses this fact, NODE.NAME, which that node did not set
+    MISTYPED_FACT = 81  # its condition compares this fact with a value of another type
     LARGE_OPTION = 235  # as NO_VALUE, but the source is behind a pointer
     LARGE_LIST = 236  # as NOT_A_LIST, but it is behind a pointer
 

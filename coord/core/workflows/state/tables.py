@@ -6,7 +6,7 @@ Tasks count towards their queues instead."""
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import chain, groupby
 from typing import Any, Final
 
@@ -238,6 +238,11 @@ def graph_of(stored: Stored, order: tuple[int, ...] = ()) -> Graph:
     if stored.graph is None:
         stored.graph = compiled(stored.definition)
     return stored.graph
+
+
+def graphs_in(tables: FlowTables, namespace: str) -> Callable[[str], Graph]:
+    """Return a function that gives the graph of a definition which is known to exist, by digest."""
+    return lambda digest: graph_of(tables.definitions[namespace, digest])
 
 
 def flow_tables(state: State) -> FlowTables:

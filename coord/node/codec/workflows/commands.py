@@ -62,7 +62,9 @@ class WorkflowKind(Kind):
 
 def _put(m: pb.PutDefinitionRequest) -> PutDefinition:
     earlier = partial(canonical_before_level, m.definition)
-    return PutDefinition(definition_in(m.definition), *canonical(m.definition), earlier)
+    return PutDefinition(
+        definition_in(m.definition), *canonical(m.definition), earlier, m.is_spared
+    )
 
 
 def _started(command: StartWorkflow, reply: WorkflowStarted, lookup: Lookup) -> Message:
