@@ -162,6 +162,8 @@ class Observation:
         form = response.headers.get("content-type", "")
         is_stream = "text/event-stream" in form or (self._wants_stream and "json" not in form)
         self._reply = Reply(is_stream=is_stream, hides_usage=self._hides_usage)
+        if served := response.headers.get("x-gemini-service-tier"):
+            self._reply.summary["service_tier"] = served
         if response.is_closed and not is_stream:  # a transport has read it
             self._feed(response.content)
             self._finish()

@@ -15,8 +15,9 @@ from typing import Final, NamedTuple
 
 from genai_prices import Usage, calc_price
 from genai_prices.data_snapshot import get_snapshot
+from genai_prices.types import PriceCalculation
 
-from coord.integrations.model_calls.tokens import Known
+from coord.integrations.model_calls.tokens import UNLISTED, Known
 
 # Models that only their makers can run, with the prefixes that gateways and clouds add. The list
 # errs on the side of leaving a model unpriced.
@@ -26,6 +27,9 @@ _CLOSED_MODEL: Final = re.compile(
     re.IGNORECASE,
 )
 _DECISIONS: Final = "openai-decisions"  # this API has OpenAI's address, but its own prices
+# The list has no regional rates. Anthropic multiplies the price of tokens by these factors.
+_REGIONS: Final = {"global": Decimal(1), "us": Decimal("1.1")}
+_SEARCHES: Final = ("web_searches", "storage_searches")
 
 
 class ListPrices(enum.Enum):
@@ -113,19 +117,32 @@ def seller_at(url: str, hint: str = "") -> tuple[str, ListPrices]:
 
 
 def list_price(
-    counts: Counter[str], model: str, provider: str, tier: Mapping[str, str]
+    counts: Counter[str], model: str, provider: str, terms: Mapping[str, str]
 ) -> tuple[Decimal | None, str]:
-    """Return the dollars at today's list price, or None if that is unknown, and the provider."""
+    """Return the dollars at today's list price, or None if that is unknown, and the provider.
+    `terms` are the call's special terms, such as its service tier."""
     model = model.removeprefix("models/")  # Google's resource name
     seller = provider or ("litellm" if "/" in model else None)  # it reads "PROVIDER/MODEL"
+    factor = _REGIONS.get(terms.get("inference_geo", "global"))
+    if factor is None or counts[UNLISTED]:
+        return None, provider
+
+    def calculate(*without: str) -> PriceCalculation:
+        without += ("inference_geo",)
+        usage = Usage(**{name: one for name, one in counts.items() if name not in without})
+        context = {name: one for name, one in terms.items() if name not in without}
+        return calc_price(usage, model, provider_id=seller, price_context=context)
+
     try:
-        found = calc_price(Usage(**counts), model, provider_id=seller, price_context=tier)
+        found = calculate()
+        usd = found.total_price
+        # If the list lacks the rate for a term or a search, it ignores that without an error.
+        for name in (*terms.keys() - {"inference_geo"}, *counts.keys() & _SEARCHES):
+            if calculate(name).total_price == usd:
+                return None, provider
+        if factor != 1:
+            usd += (factor - 1) * calculate(*_SEARCHES).total_price
     except LookupError, ValueError:  # the latter if the counts contradict each other
         return None, provider
-    if tier.get("processing") == "batch":
-        # Without a batch rate, the list answers with the standard one, which is usually double.
-        others = {name: one for name, one in tier.items() if name != "processing"}
-        if found.total_price == list_price(counts, model, provider, others)[0]:
-            return None, provider
     # The price is also zero for a model that is billed in other units, such as seconds.
-    return found.total_price or None, provider or found.provider.id
+    return usd or None, provider or found.provider.id

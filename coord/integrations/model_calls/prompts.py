@@ -33,7 +33,8 @@ def read_prompt(request: Any) -> tuple[Prompt, dict[str, Any]] | None:
     output = 0 if "embed" in endpoint.lower() else _output_estimate(body)
     estimate = Tokens(estimate_tokens(body), output)
     is_background = body.get("background") is True and not body.get("stream")
-    return Prompt(model, estimate, body.get("service_tier"), is_background), body
+    tier = body.get("service_tier") or body.get("serviceTier")
+    return Prompt(model, estimate, tier, is_background), body
 
 
 def unlisted_prompt(request: Any) -> Prompt:

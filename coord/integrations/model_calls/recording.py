@@ -14,12 +14,14 @@ from coord.client.durations import Duration, to_ms
 from coord.integrations.model_calls.budgets import Tokens
 from coord.integrations.model_calls.prices import ListPrices, list_price, own_price
 from coord.integrations.model_calls.tokens import (
+    ADVISOR,
     Known,
-    advisors_in,
     counts_of,
+    fallback_model,
     field,
     known_despite_unknown_counts,
-    searches_in,
+    other_models_in,
+    tools_in,
     totals_of,
     unknown_counts,
 )
@@ -27,11 +29,18 @@ from coord.integrations.model_calls.tokens import (
 # The cluster's bounds. A record beyond them would fail the journal write that carries it.
 _MAX_NAME_BYTES: Final = 256
 _MAX_AMOUNT: Final = 10**15
-_TIER_FIELDS: Final = {
+# The terms that change a call's price, by the names of `genai-prices`, with their fields.
+_TERMS: Final = {
     "service_tier": ("service_tier", "serviceTier"),
+    "traffic_type": ("traffic_type", "trafficType"),
     "speed": ("speed",),
     "processing": ("processing",),
+    "inference_geo": ("inference_geo",),
 }
+# The values of these terms that mean the standard price.
+_STANDARD: Final = frozenset(
+    ["", "auto", "default", "standard", "standard_only", "on_demand", "global", "not_available"]
+)
 _METADATA: Final = (
     "usage",
     "usage_metadata",
@@ -94,21 +103,36 @@ def record(
         record_model_call(ctx, call, model, charges)
     else:
         end_request(call, charges, model)
-    for advisor in advisors_in(usage_in(reported)):
-        record(ctx, advisor, "", provider, 0, {}, None, list_prices)
+    for other, usage in _priced_separately(usage_in(reported)):
+        terms, listed = _terms_of(reported), list_prices
+        if field(usage, "type") == ADVISOR:
+            terms.pop("speed", None)  # it is a setting of the model that consults the advisor
+        elif field(usage, "type") == "message" and not field(usage, "output_tokens"):
+            listed = ListPrices.NONE  # it declined before any output, which may be free
+        record(ctx, {"model": other, "usage": usage, **terms}, "", provider, 0, {}, None, listed)
+
+
+def _priced_separately(usage: object) -> list[tuple[str, object]]:
+    """Return the parts of a call that ran on other models, unless its cost already covers them."""
+    others = other_models_in(usage)
+    return [] if others and field(usage, "cost") else others
 
 
 def describe(
     reported: object, requested: str, provider: str, list_prices: ListPrices = ListPrices.ALL
 ) -> dict[str, Any]:
-    """Return the fields of a coord.v1.ModelCall for a response or its usage, without advisors."""
-    counts, usd = counts_of(usage_in(reported)), None
-    for advisor in advisors_in(usage_in(reported)):
-        counts -= counts_of(advisor)
+    """Return the fields of a coord.v1.ModelCall for a response or its usage, without the parts that
+    ran on other models."""
+    usage = usage_in(reported)
+    counts, usd = counts_of(usage), None
+    for _, other in _priced_separately(usage):
+        counts -= counts_of(other)
     model = _text(reported, "model", "model_name", "model_version", "modelVersion") or requested
+    if served := _name(fallback_model(usage)):  # a stream names only the model that it began with
+        model = requested = served
     provider = provider or _text(reported, "pricing_provider", "provider_name", "model_provider")
     if counts:
-        counts |= searches_in(reported, model)
+        counts |= tools_in(reported, usage, model)
         models = [one for one in (model, requested) if one]
         usd, provider = _price(reported, counts, models, provider, list_prices.covers(model))
     return {
@@ -130,25 +154,32 @@ def _price(
             return usd, provider
     # Other gateways also report 0 if they do not know the price.
     is_free = provider == "openrouter" and field(usage, "cost") == 0 and not field(usage, "is_byok")
-    # Pydantic AI's cost is a list price too, which it takes from any vendor of the model.
-    is_guess = not is_listed and (
+    # Pydantic AI's cost is a list price too, which it takes from any vendor of the model, and which
+    # may ignore special terms.
+    terms = _terms_of(reported)
+    is_guess = (terms or not is_listed) and (
         is_priced_by_pydantic_ai(usage) or field(reported, "provider_url")
     )
     if not is_guess and ((billed := _billed(usage)) or is_free):
         return billed, provider
     if not (is_listed and is_understood):
         return None, provider
-    tier = {
-        name: text
-        for name, spellings in _TIER_FIELDS.items()
-        if (text := _text(reported, *spellings))
-    }
-    if tier.get("service_tier") == "batch":
-        tier["processing"] = "batch"
     for model in models:
-        if (found := list_price(counts, model, provider, tier))[0] is not None:
+        if (found := list_price(counts, model, provider, terms))[0] is not None:
             return found
     return None, provider
+
+
+def _terms_of(reported: object) -> dict[str, str]:
+    """Return the terms of a call that differ from the standard ones."""
+    terms = {name: _text(reported, *fields).lower() for name, fields in _TERMS.items()}
+    terms = {name: "" if one.endswith("unspecified") else one for name, one in terms.items()}
+    # Vertex AI and Bedrock have their own fields for the tier that served the call.
+    served = terms.pop("traffic_type") or _name(field(field(reported, "serviceTier"), "type"))
+    terms["service_tier"] = served.removeprefix("on_demand_") or terms["service_tier"]
+    if terms["service_tier"] == "batch":
+        terms |= {"service_tier": "", "processing": "batch"}
+    return {name: one for name, one in terms.items() if one not in _STANDARD}
 
 
 def _unknown_in(reported: object) -> list[str]:

@@ -7,17 +7,18 @@ import re
 from contextlib import suppress
 from typing import Any, Final
 
-from coord.integrations.model_calls.tokens import SEARCH_ITEMS, field, in_snake_case
+from coord.integrations.model_calls.tokens import TOOL_ITEMS, billed_grounding, field, in_snake_case
 
 # Of a larger event or body, such as one with images, only the beginning and the end are kept.
 _MAX_BYTES: Final = 4 << 20
 _EDGE_BYTES: Final = 128 << 10
-_MAX_SEARCHES: Final = 1_000
+_MAX_TOOL_CALLS: Final = 1_000
 
 # Most events of a stream carry only text. They have none of these, and are not parsed.
 _NOTABLE: Final = re.compile(
     rb'"(?:(?:usage|usageMetadata|error|groundingMetadata)":\s*\{'
-    rb'|(?:finish_reason|finishReason)":\s*"|(?:error|message_stop|web_search_call|file_search_call)")'
+    rb'|(?:finish_reason|finishReason)":\s*"|(?:error|message_stop)"'
+    rb'|(?:web_search|file_search|image_generation|code_interpreter)_call")'
 )
 _EVENT: Final = re.compile(rb".*?(?:\n\r?\n|\Z)", re.DOTALL)
 _BARE_ERROR: Final = re.compile(rb'\s*\{\s*"error"')  # Gemini sends one without "data:"
@@ -143,9 +144,9 @@ class Reply:
         body = next((one for one in wrapped if isinstance(one, dict)), event)
         self._note_fields(body)
         if kind == "response.output_item.done":
-            self._note_searches([*self.summary.get("output", ()), event.get("item")])
+            self._note_tools([*self.summary.get("output", ()), event.get("item")])
         elif body.get("output"):
-            self._note_searches(body["output"])
+            self._note_tools(body["output"])
         choices = body.get("choices") or body.get("candidates") or ()
         self._is_at_finish = any(
             (
@@ -156,10 +157,9 @@ class Reply:
         )
         self.has_finish_reason |= self._is_at_finish
         for one in choices:
-            if queries := field(one.get("groundingMetadata"), "webSearchQueries"):
-                self.summary["candidates"] = [
-                    {"grounding_metadata": {"web_search_queries": queries}}
-                ]
+            if "groundingMetadata" in one and (grounding := billed_grounding(one)):
+                (kept,) = self.summary.setdefault("candidates", [{"grounding_metadata": {}}])
+                kept["grounding_metadata"] |= grounding
         has_usage = bool(body.get("usage") or body.get("usageMetadata"))
         self.has_final_usage |= has_usage and self.has_finish_reason
         is_only_usage = has_usage and body.get("choices") == []
@@ -182,7 +182,7 @@ class Reply:
             given = {name: one for name, one in usage.items() if one or name not in earlier}
             self.summary["usage"] = dict(list({**earlier, **given}.items())[:100])
 
-    def _note_searches(self, items: list[Any]) -> None:
+    def _note_tools(self, items: list[Any]) -> None:
         self.summary["output"] = [
             {
                 "type": one["type"],
@@ -190,8 +190,8 @@ class Reply:
                 "action": {"type": field(one.get("action"), "type")},
             }
             for one in items
-            if field(one, "type") in SEARCH_ITEMS
-        ][:_MAX_SEARCHES]
+            if field(one, "type") in TOOL_ITEMS
+        ][:_MAX_TOOL_CALLS]
 
 
 def _fields_at_edges(data: bytes) -> dict[str, Any]:

@@ -16,12 +16,18 @@ _CACHED_INPUT: Final = (
     "cache_write_input_tokens",
 )
 _ACP_CACHED_INPUT: Final = ("cached_read_tokens", "cached_write_tokens")  # Agent Client Protocol
-_GEMINI_INPUT: Final = ("prompt_token_count", "tool_use_prompt_token_count", "total_input_tokens")
+_GEMINI_INPUT: Final = (
+    "prompt_token_count",
+    "tool_use_prompt_token_count",
+    "total_input_tokens",
+    "total_tool_use_tokens",
+)
 _GEMINI_OUTPUT: Final = (
     "candidates_token_count",
     "response_token_count",
     "thoughts_token_count",
     "total_output_tokens",
+    "total_thought_tokens",
 )
 # Bedrock reports these for Amazon Nova, in addition to its usual names or instead of them.
 _NOVA_NAMES: Final = {
@@ -35,8 +41,19 @@ _CAMEL_CASE: Final = frozenset(
 _TOTALS: Final = ("total_tokens", "total_token_count")
 _WORD_START: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _COUNT: Final = re.compile(r"(?!_|max_)(\w+_)?(tokens|token_count)|tokens_\w+(?<!_second)(?<!_sec)")
-SEARCH_ITEMS: Final = {"web_search_call": "web_searches", "file_search_call": "storage_searches"}
-"""The items of OpenAI's output that are billed one by one, and the names of their counts."""
+ADVISOR: Final = "advisor_message"  # types of Anthropic's iterations
+_FALLBACK: Final = "fallback_message"
+UNLISTED: Final = "unlisted_charges"
+"""The count of tools and services that are billed separately, at a price that the list lacks."""
+TOOL_ITEMS: Final = {
+    "web_search_call": "web_searches",
+    "file_search_call": "storage_searches",
+    "image_generation_call": UNLISTED,
+    "code_interpreter_call": UNLISTED,
+}
+"""The items of OpenAI's output that are billed separately, and the names of their counts."""
+_UNLISTED_GROUNDING: Final = ("image_search_queries", "retrieval_queries", "maps")
+_LIVE_SECONDS: Final = ("total_audio_seconds", "total_audio_video_seconds", "total_standby_seconds")
 # Where the providers' clients, LiteLLM and LangChain report each count. Pydantic AI uses the key.
 _DETAILS: Final = {
     "cache_read_tokens": (
@@ -90,6 +107,7 @@ _DETAILS: Final = {
         "input_token_details.audio",
         "input_token_details.audio_tokens",
         "prompt_tokens_details.AUDIO.token_count",
+        "input_tokens_by_modality.audio.tokens",
     ),
     "output_audio_tokens": (
         "completion_tokens_details.audio_tokens",
@@ -97,16 +115,31 @@ _DETAILS: Final = {
         "output_token_details.audio_tokens",
         "candidates_tokens_details.AUDIO.token_count",
         "response_tokens_details.AUDIO.token_count",
+        "output_tokens_by_modality.audio.tokens",
     ),
     "cache_audio_read_tokens": (
         "input_token_details.cached_tokens_details.audio_tokens",
         "cache_tokens_details.AUDIO.token_count",
+        "cached_tokens_by_modality.audio.tokens",
     ),
-    "input_image_tokens": ("input_tokens_details.image_tokens",),
+    "input_image_tokens": (
+        "input_tokens_details.image_tokens",
+        "prompt_tokens_details.IMAGE.token_count",
+        "input_tokens_by_modality.image.tokens",
+    ),
     "output_image_tokens": (
         "completion_tokens_details.image_tokens",
         "output_tokens_details.image_tokens",
         "candidates_tokens_details.IMAGE.token_count",
+        "output_tokens_by_modality.image.tokens",
+    ),
+    "input_video_tokens": (
+        "prompt_tokens_details.VIDEO.token_count",
+        "input_tokens_by_modality.video.tokens",
+    ),
+    "output_video_tokens": (
+        "candidates_tokens_details.VIDEO.token_count",
+        "output_tokens_by_modality.video.tokens",
     ),
     "web_searches": ("server_tool_use.web_search_requests",),
 }
@@ -117,7 +150,7 @@ _KNOWN: Final = frozenset(
         *_GEMINI_INPUT,
         *_GEMINI_OUTPUT,
         *("input_tokens", "output_tokens", "prompt_tokens", "completion_tokens"),
-        *(*_TOTALS, "total_tool_use_tokens", "initial_input_tokens"),
+        *(*_TOTALS, "initial_input_tokens"),
         "prompt_cache_miss_tokens",  # DeepSeek's name for the rest of the input
         *_NOVA_NAMES,
     ]
@@ -202,7 +235,7 @@ def _parts_of(reported: object) -> tuple[int, int, int]:
         rest
         and read
         and field(reported, "total_tokens")
-        and "thought_tokens" not in _names_in(usage)
+        and {"thought_tokens", "total_input_tokens"}.isdisjoint(_names_in(usage))
     ):
         return read, written + rest, 0
     return read, written, rest
@@ -263,28 +296,61 @@ def counts_of(usage: object) -> Counter[str]:
     return counts | sum(map(counts_of, _list_at(usage, "iterations")), Counter[str]())
 
 
-def searches_in(response: object, model: str) -> Counter[str]:
-    """Return the searches that OpenAI and Gemini bill, but report only in the content."""
+def tools_in(response: object, usage: object, model: str) -> Counter[str]:
+    """Return the searches and other tool calls that OpenAI and Gemini bill on top of the tokens."""
     counts: Counter[str] = Counter()
     for item in _list_at(response, "output") or _list_at(response, "content"):  # LangChain's name
         # Opening a page that a search has found is free.
-        is_search = field(field(item, "action"), "type") in (None, "search")
-        name = SEARCH_ITEMS.get(field(item, "type"))
-        if name and is_search and field(item, "status") != "failed":
+        is_billed = field(field(item, "action"), "type") in (None, "search")
+        name = TOOL_ITEMS.get(field(item, "type"))
+        if name and is_billed and field(item, "status") != "failed":
             counts[name] += 1
-    grounded = (
-        field(one, "grounding_metadata") or in_snake_case(field(one, "groundingMetadata"))
-        for one in _list_at(response, "candidates")
+    grounded = [billed_grounding(one) for one in _list_at(response, "candidates")]
+    searches = len(
+        {query for one in grounded for query in one.get("web_search_queries", ())} - {""}
     )
-    queries = {query for one in grounded for query in _list_at(one, "web_search_queries") if query}
-    if queries:  # before Gemini 3, the price is for each prompt
-        counts["web_searches"] = 1 if "gemini-1" in model or "gemini-2" in model else len(queries)
-    return counts
+    counts[UNLISTED] += sum(name in one for one in grounded for name in _UNLISTED_GROUNDING)
+    counts[UNLISTED] += sum(bool(field(usage, name)) for name in _LIVE_SECONDS)
+    for one in _list_at(usage, "grounding_tool_count"):
+        if field(one, "type") == "google_search":
+            searches += field(one, "count") or 0
+        else:
+            counts[UNLISTED] += field(one, "count") or 0
+    if searches:  # before Gemini 3, the price is for each prompt
+        counts["web_searches"] = 1 if "gemini-1" in model or "gemini-2" in model else searches
+    return +counts
 
 
-def advisors_in(usage: object) -> list[object]:
-    """Return the usage of the other models that Anthropic has consulted during a request."""
-    return [one for one in _list_at(usage, "iterations") if field(one, "type") == "advisor_message"]
+def billed_grounding(candidate: object) -> dict[str, Any]:
+    """Return the parts of a Gemini candidate's grounding metadata that affect its price."""
+    metadata = field(candidate, "grounding_metadata") or in_snake_case(
+        field(candidate, "groundingMetadata")
+    )
+    found = {name: field(metadata, name) for name in ("web_search_queries", *_UNLISTED_GROUNDING)}
+    if any(field(one, "maps") for one in _list_at(metadata, "grounding_chunks")):
+        found["maps"] = True
+    return {name: one for name, one in found.items() if one}
+
+
+def fallback_model(usage: object) -> str:
+    """Return the model that answered after Anthropic's server-side fallback, or ""."""
+    served = [one for one in _list_at(usage, "iterations") if field(one, "type") == _FALLBACK]
+    return str(field(served[-1], "model") or "") if served else ""
+
+
+def other_models_in(usage: object) -> list[tuple[str, object]]:
+    """Return the iterations of an Anthropic request that ran on another model than the one that
+    answered, each with that model: advisors, and the attempts before a fallback."""
+    found, served = [], fallback_model(usage)
+    model = served
+    for one in reversed(_list_at(usage, "iterations")):
+        if field(one, "type") == ADVISOR:
+            found.append((field(one, "model"), one))
+        elif served:
+            model = field(one, "model") or model  # an unnamed iteration belongs to the next one
+            if model != served:
+                found.append((model, one))
+    return found[::-1]
 
 
 def _list_at(value: object, name: str) -> list[Any]:
