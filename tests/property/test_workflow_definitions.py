@@ -76,6 +76,8 @@ def connect(node: NodeBuilder, before: list[NodeBuilder], draw: Any) -> None:
     """Give a node edges, a condition, and something to work on."""
     for other in draw(st.lists(st.sampled_from(before), max_size=4, unique=True)):
         node.after(draw(st.sampled_from([other, other, other, other.done, other.failed])))
+    for approval in [one for one in before if "approve" in one._data]:
+        node.when(approval.facts["approved"].present)
     if draw(st.integers(0, 3)) == 0:
         fact = draw(st.sampled_from(before)).facts["timed_out"]
         node.when((fact == draw(st.booleans())) | ~fact.present)
@@ -99,7 +101,8 @@ def definitions(draw: Any) -> Bundle:
     try:
         return flow.build(draw(st.sampled_from([None, *nodes])))
     except DefinitionError as error:
-        assume(any("can never start" in one.message for one in error.problems))
+        expected = ("can never start", "ignores the decision")
+        assume(any(text in one.message for one in error.problems for text in expected))
         assume(False)
         raise
 

@@ -82,9 +82,9 @@ class Workflows(RuleBasedStateMachine):
         outer = data.draw(definitions("outer", [digest_of(inner)]))._replace(guards=GUARDS)
         for one in (inner, outer):
             self.model.definitions[digest_of(one)] = one
-            assert not isinstance(
-                self.do(PutDefinition(one, repr(one).encode(), digest_of(one))), Rejected
-            )
+            # Stored definitions may ignore decisions, so any node may follow an approval here.
+            put = PutDefinition(one, repr(one).encode(), digest_of(one), is_spared=True)
+            assert not isinstance(self.do(put), Rejected)
         self.start(1)
 
     # ---- the core

@@ -36,9 +36,10 @@ async def test_each_role_of_the_page_does_its_own_part_only() -> None:
         sessions = {name: await one.open_session() for name, one in users.items()}
         await ask(node.admin, "Scheduling/SetLimit", name="bank", slots=1)
         pay = {"task": {"queue": "payments", "needs": {"limits": {"bank": 1}}}}
+        approved = {"node": "ok", "name": "approved", "value": {"flag": True}}
         nodes = [
             {"name": "ok", "approve": {"roles": ["finance"]}},
-            {"name": "pay", "task": pay, "after": [{"node": "ok"}]},
+            {"name": "pay", "task": pay, "after": [{"node": "ok"}], "when": {"fact": approved}},
         ]
         claim = {"queues": ["payments"], "max_tasks": 1, "lease_ttl_ms": 9_000}
         steps: list[tuple[str, dict[str, Any], set[str]]] = [

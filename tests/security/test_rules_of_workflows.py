@@ -47,14 +47,16 @@ async def node() -> AsyncIterator[Secured]:
     async with secured_node() as node:
         await node.put_role("drafter", ("work", "queue", b"draft", b"draft\0"))
         mailing = await define(node, "mailing", {"name": "mail", "task": task_in("mail")})
+        fact = {"node": "ok", "name": "approved", "value": {"flag": True}}
+        approved = {"after": [{"node": "ok"}], "when": {"fact": fact}}
         await define(
             node,
             "article",
             {"name": "source", "task": task_in("source")},
             {"name": "draft", "task": task_in("draft"), "after": [{"node": "source"}]},
             {"name": "ok", "approve": {"roles": ["operator"]}, "after": [{"node": "draft"}]},
-            {"name": "publish", "task": task_in("publish"), "after": [{"node": "ok"}]},
-            {"name": "tell", "workflow": {"digest": mailing}, "after": [{"node": "ok"}]},
+            {"name": "publish", "task": task_in("publish"), **approved},
+            {"name": "tell", "workflow": {"digest": mailing}, **approved},
         )
         start = pb.StartWorkflowRequest(id="a-1", definition="article")
         await node.admin.call(f"{FLOWS}Start", start)

@@ -15,6 +15,8 @@ define name=w nodes=a;b/<a;c/<a+b!/join=1     nodes, and what each has behind sl
     wait=s|s:timeout:on                   all: for each of them
     child=name   another workflow; abandon; limits=name:cost+name:cost
 
+With `spared`, `define` accepts nodes that ignore an approval's decision.
+
 `complete` takes commit=n:3,ok:true items=a|b children=x;y/<x signals=s:value releases=lock:token"""
 
 from __future__ import annotations
@@ -183,7 +185,8 @@ def _define(a: Args) -> PutDefinition:
     definition = Definition(
         a["name"], _nodes(a["nodes"]), int(a.get("deadline", "0")), guards, a.get("output", "")
     )
-    return PutDefinition(definition, a["nodes"].encode(), digest_of(a["name"], a.get("v", "")))
+    digest = digest_of(a["name"], a.get("v", ""))
+    return PutDefinition(definition, a["nodes"].encode(), digest, is_spared="spared" in a)
 
 
 def _items(a: Args) -> tuple[CommittedItem, ...]:

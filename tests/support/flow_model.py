@@ -279,6 +279,10 @@ class FlowModel:
             return
         if any(flow.nodes[name].state in {"BLOCKED", "OPEN"} for name in named_by(node.spec)):
             return
+        if node.spec.when is not None and self._lacks_fact(flow, node.spec.when):
+            node.why = "FACT"
+            self._end(flow, node, "FAILED")
+            return
         if node.spec.when is not None and not self._holds(flow, node.spec.when):
             self._end(flow, node, "SKIPPED")
             return
@@ -317,6 +321,17 @@ class FlowModel:
         known = {"iteration": node.iteration} if node.iteration else {}
         value = (known | node.facts).get(one.name)
         return value is not None and value >= one.value  # the only comparison that is made here
+
+    def _lacks_fact(
+        self, flow: Flow, one: Condition, loop: ModelNode | None = None, is_last: bool = False
+    ) -> bool:
+        """Whether a condition fails its node. `loop`: the node whose round has just ended."""
+        if one.of:
+            return any(self._lacks_fact(flow, each, loop, is_last) for each in one.of)
+        node = flow.nodes[one.node]
+        is_known = one.name in node.facts or (one.name == "iteration" and node.iteration)
+        is_due = is_last if node is loop else node.state == "DONE"
+        return node.why == "FACT" or (is_due and not is_known)
 
     def _deliver(self, flow: Flow, signal: str, signal_id: str) -> None:
         if signal_id in flow.signal_ids:
@@ -418,7 +433,12 @@ class FlowModel:
 
     def _go_on(self, flow: Flow, node: ModelNode) -> None:
         loop = node.spec.loop
-        if loop is None or flow.state not in GOES_ON or self._holds(flow, loop.until):
+        is_met = loop is None or self._holds(flow, loop.until)
+        is_last = loop is None or is_met or node.iteration >= loop.max_iterations
+        if loop is not None and self._lacks_fact(flow, loop.until, node, is_last):
+            node.why = "FACT"
+            self._end(flow, node, "FAILED")
+        elif loop is None or is_met or flow.state not in GOES_ON:
             self._end(flow, node, "DONE")
         elif node.iteration >= loop.max_iterations:
             node.why = "LOOP"

@@ -100,7 +100,9 @@ class ResumingModel(FlowModel):
 
     def _is_final(self, flow: Flow) -> bool:
         reopened = self._to_reopen(flow)
-        is_used_up = any(one.why == "LOOP" and not self._is_handled(flow, one) for one in reopened)
+        is_used_up = any(
+            one.why in {"LOOP", "FACT"} and not self._is_handled(flow, one) for one in reopened
+        )
         cleans_up = any(one.state in NOT_ENDED for one in flow.handlers.values())
         return is_used_up or cleans_up or bool(self._undone(flow))
 

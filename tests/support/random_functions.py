@@ -74,10 +74,22 @@ def child(values: list[Value], other: Value) -> Node[Value]:
 
 
 TESTS: dict[str, tuple[Callable[[Any], Any], Callable[[Value], bool]]] = {
-    "odd": (lambda facts: facts["odd"], lambda value: value is not None and value % 2 == 1),
-    "not odd": (lambda facts: ~facts["odd"], lambda value: value is None or value % 2 == 0),
-    "large": (lambda facts: facts["half"] > 1, lambda value: value is not None and value > 2),
-    "small": (lambda facts: facts["half"] <= 1.5, lambda value: value is not None and value <= 3),
+    "odd": (
+        lambda facts: facts["odd"].present & facts["odd"],
+        lambda value: value is not None and value % 2 == 1,
+    ),
+    "not odd": (
+        lambda facts: ~facts["odd"].present | ~facts["odd"],
+        lambda value: value is None or value % 2 == 0,
+    ),
+    "large": (
+        lambda facts: facts["half"].present & (facts["half"] > 1),
+        lambda value: value is not None and value > 2,
+    ),
+    "small": (
+        lambda facts: facts["half"].present & (facts["half"] <= 1.5),
+        lambda value: value is not None and value <= 3,
+    ),
 }
 
 

@@ -92,7 +92,7 @@ class RandomRun:
         self.do("open b ttl=5000")
         self.do("define name=c nodes=x;y/<x")
         self.nodes = random_nodes(self.random, undo)
-        self.is_valid = self.do(f"define name=w nodes={self.nodes}")[0].startswith("ok")
+        self.is_valid = self.do(f"define name=w nodes={self.nodes} spared")[0].startswith("ok")
 
     def do(self, line: str) -> list[str]:
         self.lines.append(line)

@@ -112,7 +112,8 @@ async def _(face: Face, _: Cluster) -> None:
 @sample("workflows.upgrade_all")
 async def _(face: Face, _: Cluster) -> None:
     name, _queue = await started(face, "  ok: {approve: {}}")
-    more = "  ok: {approve: {}}\n  last: {queue: q, after: [ok]}"
+    last = "{queue: q, after: [ok], when: {fact: ok.approved, equals: true}}"
+    more = f"  ok: {{approve: {{}}}}\n  last: {last}"
     await face.call("workflows.upgrade", name, definition(name, name, more))
     (same,) = await face.call("workflows.upgrade_all", definition(name, name, more))
     assert (same.workflow_id, same.error) == (name, "")

@@ -155,12 +155,24 @@ def test_every_mistake_of_a_file_is_told_with_its_place(cli: Cli, tmp_path: Path
 
 def test_a_warning_does_not_stop_a_file(cli: Cli, tmp_path: Path) -> None:
     path = tmp_path / "pay.yaml"
-    path.write_text("name: pay\nnodes:\n  boss: {approve: {}}\n  wire: {queue: q, after: [boss]}")
-    said = f"{path}:4:27: warning: 'wire' follows the approval 'boss'"
+    wire = "{queue: q, after: [go], when: {fact: go.signal, equals: payd}}"
+    path.write_text(f"name: pay\nnodes:\n  go: {{wait: {{signals: [paid]}}}}\n  wire: {wire}")
+    said = f"{path}:4:39: warning: 'go' does not wait for the signal 'payd'"
     assert said in cli("workflow", "validate", str(path)).out
     assert said in cli("workflow", "start", str(path)).err
     shown = json.loads(cli("workflow", "validate", str(path), "-o", "json").out)
     assert (shown["valid"], [one["line"] for one in shown["warnings"]]) == (True, [4])
+
+
+@pytest.mark.parametrize("command", [["validate"], ["start"], ["definition", "put"]])
+def test_a_file_that_ignores_a_decision_is_refused(
+    cli: Cli, tmp_path: Path, command: list[str]
+) -> None:
+    path = tmp_path / "pay.yaml"
+    path.write_text("name: pay\nnodes:\n  boss: {approve: {}}\n  wire: {queue: q, after: [boss]}")
+    result = cli("workflow", *command, str(path))
+    assert f"{path}:4:27: 'wire' follows the approval 'boss'" in result.out + result.err
+    assert (result.code, cli.client.calls) == (1, [])
 
 
 def test_a_decision_can_wait_for_its_approval(cli: Cli) -> None:

@@ -241,7 +241,7 @@ async def test_a_workflow_without_tasks_uses_the_queue_of_its_child_or_parent(cl
 
     @app.workflow()
     def outer():
-        return shipping.node().after(check.node()).when(approve("outer").approved)
+        return shipping.node().when(check.node().facts["approved"] & approve("outer").approved)
 
     cluster.work(app)
     await cluster.advance(1)

@@ -25,8 +25,6 @@ from coord.client import (
     WorkflowFailedError,
 )
 from coord.testing import LocalCluster
-from coord.workflow.builder import WorkflowBuilder
-from coord.workflow.files import read_text
 from coord.workflow.problems import DefinitionError
 from tests.support.strict import claiming_as_last_release
 
@@ -92,9 +90,6 @@ def test_what_cannot_apply_is_rejected(function: Callable[..., Any], said: str) 
 
 
 WARNED: dict[str, tuple[Callable[..., Any], str]] = {
-    "after": (lambda: pay.node().after(approve("boss")), r"Add `\.when\(boss.approved\)`"),
-    "answer": (lambda: pay.node(approve("boss")), "also runs after a rejection"),
-    "other fact": (lambda: pay.node().when(approve("a").decided_by == "ann"), "ignores"),
     "approval": (lambda: approve("a", on_timeout="reject"), "no timeout"),
     "wait": (lambda: wait_for("a", on_timeout="go_on"), "no timeout"),
     "key": (lambda: pay.options(idempotency_key="k").node(), "idempotency_key of 'pay' has no"),
@@ -142,34 +137,6 @@ async def test_in_a_spared_run_the_last_of_two_calls_applies(cluster: LocalClust
         assert await (await parent.submit()).result() == 2
 
 
-def test_a_decision_that_is_used_needs_no_warning() -> None:
-    def flow() -> None:
-        boss = approve("boss", roles="manager")
-        paid = pay.node().when(boss.approved)
-        pay.node(paid).after(boss)
-        pay.node(boss.approved)
-        pay.node().when(boss.approved.present)
-        pay.node().after(boss.failed)
-
-    bundle = flow_of(flow).definition
-    assert not bundle.warnings
-    assert bundle.definition.nodes[0].approve.roles == ["manager"]
-
-
-async def test_files_and_the_builder_warn_too(cluster: LocalCluster) -> None:
-    text = "name: w\nnodes:\n  boss: {approve: {}}\n  pay: {queue: q, after: [boss]}"
-    (problem,) = read_text(text).warnings
-    assert problem.line == 4
-    assert "when: {fact: boss.approved, equals: true}" in problem.message
-    flow = WorkflowBuilder("w")
-    flow.task("pay", queue="q").after(flow.approve("boss"))
-    with pytest.warns(DefinitionWarning):
-        assert flow.build().digest == read_text(text).digest
-    nodes = {"boss": {"approve": {}}, "pay": {"queue": "q", "after": "boss"}}
-    with pytest.warns(DefinitionWarning):
-        await cluster.client.workflows.put({"name": "w", "nodes": nodes})
-
-
 def handled(node: Any) -> Any:
     pay.node().after(node.failed)
     return node
@@ -202,38 +169,6 @@ async def test_none_is_a_result(cluster: LocalCluster) -> None:
     cluster.work(agent)
     assert await (await flow_of(lambda: pay.node(None)).start()).result() is None
     assert await (await flow_of(lambda: delay(5)).start()).result() is None
-
-
-@pytest.mark.parametrize(
-    ("condition", "event", "said"),
-    [
-        (lambda facts: facts["scroe"] > 0, "FACT_MISSING", "without setting (its facts: score)"),
-        (lambda facts: ~facts["late"], "FACT_MISSING", "uses the fact rate.late"),
-        (lambda facts: facts["score"], "FACT_MISTYPED", "with True, but the fact is 1"),
-        (lambda facts: facts["late"].present & facts["late"], None, ""),
-    ],
-)
-async def test_an_unusable_fact_is_reported(
-    cluster: LocalCluster, condition: Callable[[Any], Any], event: str | None, said: str
-) -> None:
-    cluster.work(agent)
-    handle = await flow_of(lambda: pay.node().when(condition(rate.node(1).facts))).start()
-    await cluster.settle()
-    events = [(one.kind, one.node) for one in await handle.history() if "FACT" in one.kind]
-    assert events == ([(event, "pay")] if event else [])
-    assert [said in one.reason for one in (await handle.explain()).nodes] == [True] * len(events)
-
-
-async def test_a_loop_reports_a_fact_that_it_never_sets(cluster: LocalCluster) -> None:
-    def flow() -> Any:
-        node = rate.node(1)
-        return node.loop(until=node.facts["good"], max_iterations=2)
-
-    cluster.work(agent)
-    handle = await flow_of(flow).start()
-    await cluster.settle()
-    assert "rate.good" in [one.detail for one in await handle.history()]
-    assert "rate.good" in (await handle.explain()).nodes[0].reason
 
 
 @pytest.mark.parametrize(

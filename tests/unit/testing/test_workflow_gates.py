@@ -1,0 +1,271 @@
+"""No node runs after a rejection, or because a fact was unusable, unless its definition says so."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from agentnode import Agent, Context, DefinitionWarning, Result, approve
+from agentnode.sdk.workflow import WorkflowFunction
+from coord.client import FailedPreconditionError, InvalidArgumentError, WorkflowFailedError
+from coord.testing import LocalCluster
+from coord.workflow.builder import WorkflowBuilder
+from coord.workflow.compiling import compiled
+from coord.workflow.files import read_text
+from coord.workflow.problems import DefinitionError
+from tests.support.strict import claiming_as_last_release
+
+agent = Agent(queue="q")
+
+
+@agent.task()
+async def pay(what: Any = "paid") -> Any:
+    return what
+
+
+@agent.task()
+async def report(facts: dict[str, Any]) -> Result[None]:
+    return Result(None, facts=facts)
+
+
+@agent.task()
+async def play(rounds: list[dict[str, Any]]) -> Result[list[dict[str, Any]]]:
+    return Result(rounds[1:], facts=rounds[0])
+
+
+@agent.task()
+async def add_approval(ctx: Context, then: str) -> None:
+    boss = ctx.spawn(approve, "boss")
+    if then == "ignore":
+        ctx.spawn(pay).after(boss)
+    elif then == "gate":
+        ctx.spawn(pay).when(boss.approved)
+
+
+def flow_of(function: Callable[..., Any], name: str = "flow") -> WorkflowFunction[..., Any]:
+    return Agent().workflow(name=name)(function)
+
+
+def node(*after: Any, **fields: Any) -> dict[str, Any]:
+    return {"queue": "q", "after": [*after], **fields}
+
+
+def on(name: str, outcome: str) -> dict[str, str]:
+    return {"node": name, "on": outcome}
+
+
+YES, EITHER = ({"fact": "boss.approved", sign: True} for sign in ("equals", "present"))
+IGNORING: dict[str, dict[str, Any]] = {
+    "after it": {"pay": node("boss")},
+    "once it is done": {"pay": node(on("boss", "done"))},
+    "another fact": {"pay": node("boss", when={"fact": "boss.decided_by", "equals": "ann"})},
+    "another approval": {"pay": {"approve": {}, "after": ["boss"]}},
+    "one of two decisions": {
+        "cfo": {"approve": {}},
+        "pay": node("boss", "cfo", when=YES | {"fact": "cfo.approved"}),
+    },
+    "after a node that runs either way": {"note": node("boss", when=EITHER), "pay": node("note")},
+    "after a node that receives the decision": {
+        "note": node("boss", input=[{"fact": "boss.approved"}]),
+        "pay": node("note"),
+    },
+    "a join that needs no gated node": {
+        "gated": node("boss", when=YES),
+        "pay": node("boss", "gated", join="any"),
+    },
+    "its answer outside of the join": {
+        "a": node(),
+        "b": node(),
+        "pay": node("a", "b", join="any", input=["boss"]),
+    },
+}
+DEPENDING: dict[str, dict[str, Any]] = {
+    "a yes": {"pay": node("boss", when=YES)},
+    "a no": {"pay": node("boss", when={"not": YES})},
+    "either way": {"note": node("boss", when=EITHER), "pay": node("note", when=EITHER)},
+    "an argument": {"pay": node("boss", input=[{"fact": "boss.approved"}])},
+    "a gated node": {"gated": node("boss", when=YES), "pay": node("boss", "gated")},
+    "a timeout": {"pay": node(on("boss", "failure"))},
+    "both branches": {
+        "accept": node("boss", when=YES),
+        "decline": node("boss", when={"not": YES}),
+        "pay": node("accept", "decline", join="any"),
+    },
+}
+
+
+def with_boss(nodes: dict[str, Any]) -> dict[str, Any]:
+    return {"name": "w", "nodes": {"boss": {"approve": {}}, **nodes}}
+
+
+@pytest.mark.parametrize("nodes", IGNORING.values(), ids=IGNORING.keys())
+async def test_the_client_and_the_cluster_refuse_an_ignored_decision(
+    cluster: LocalCluster, nodes: dict[str, Any]
+) -> None:
+    said = r"'pay' follows the approval 'boss'.*equals: true.*present: true"
+    with pytest.raises(DefinitionError, match=said):
+        await cluster.client.workflows.start(with_boss(nodes))
+    with pytest.raises(InvalidArgumentError, match=said):  # a message, as over gRPC or HTTP
+        await cluster.client.workflows.start(compiled(with_boss(nodes)))
+    assert await cluster.client.workflows.list_definitions() == []
+
+
+@pytest.mark.parametrize("nodes", DEPENDING.values(), ids=DEPENDING.keys())
+async def test_both_accept_a_node_that_depends_on_the_decision(
+    cluster: LocalCluster, nodes: dict[str, Any]
+) -> None:
+    assert (await cluster.client.workflows.put(with_boss(nodes))).version == 1
+
+
+def test_the_error_shows_both_remedies_in_the_syntax_of_the_definition() -> None:
+    with pytest.raises(DefinitionError, match=r"\(boss.approved\)`.*\(boss.approved.present\)`"):
+        _ = flow_of(lambda: pay.node(approve("boss"))).definition
+    flow = WorkflowBuilder("w")
+    flow.task("pay", queue="q").after(flow.approve("boss"))
+    with pytest.raises(DefinitionError, match=r'when\(boss.facts\["approved"\]\)'):
+        flow.build()
+    with pytest.raises(DefinitionError, match=r"line 4.*when: \{fact: boss.approved, equals: true"):
+        read_text("name: w\nnodes:\n  boss: {approve: {}}\n  pay: {queue: q, after: [boss]}")
+
+
+async def test_a_child_that_ends_with_an_approval_counts_as_one(cluster: LocalCluster) -> None:
+    inner = flow_of(lambda: approve("boss"), "inner")
+    review = flow_of(lambda: inner.node(), "review")  # noqa: PLW0108
+
+    def until_approved() -> Any:
+        asked = review.node()
+        return pay.node().after(asked.loop(until=asked.facts["approved"], max_iterations=3))
+
+    cluster.work(agent)
+    with pytest.raises(InvalidArgumentError, match="'pay' follows the approval 'review'"):
+        await flow_of(lambda: pay.node().after(review.node())).start()
+    await flow_of(until_approved).start()
+    handle = await flow_of(lambda: pay.node().when(review.node().facts["approved"])).start(id="w")
+    await cluster.client.workflows.decide("w/review/inner", "boss", approve=False)
+    with pytest.raises(WorkflowFailedError, match="pay was skipped"):
+        await handle.result()
+
+
+@pytest.mark.parametrize(
+    ("then", "said"),
+    [
+        ("ignore", "'pay' follows the approval 'boss'"),
+        ("nothing", "'later' cannot see the decision"),
+    ],
+)
+async def test_an_added_approval_cannot_be_ignored(
+    cluster: LocalCluster, then: str, said: str
+) -> None:
+    cluster.work(agent)
+    handle = await flow_of(lambda: pay.node().named("later").after(add_approval.node(then))).start()
+    with pytest.raises(WorkflowFailedError, match=said):
+        await handle.result()
+
+
+async def test_an_added_approval_gates_the_nodes_that_are_added_with_it(
+    cluster: LocalCluster,
+) -> None:
+    cluster.work(agent)
+    handle = await flow_of(lambda: pay.node(add_approval.node("gate").named("ask"))).start()
+    await handle.wait_for_approval("ask/boss")
+    await handle.decide("ask/boss")
+    assert await handle.result() == "paid"
+
+
+async def test_only_a_spared_run_may_still_ignore_a_decision(cluster: LocalCluster) -> None:
+    parents, flow = Agent(), flow_of(lambda: pay.node().after(approve("boss")))
+
+    @parents.task()
+    async def parent(ctx: Context) -> Any:
+        return await ctx.call(flow)
+
+    cluster.work(agent)
+    cluster.work(parents)
+    with claiming_as_last_release(), pytest.warns(DefinitionWarning, match="ignores the decision"):  # noqa: PT031
+        handle = await parent.submit()
+        await cluster.settle()
+    (asked,) = await cluster.client.workflows.approvals()
+    await cluster.client.workflows.decide(asked.workflow_id, "boss", approve=False)
+    assert await handle.result() == "paid"
+    with pytest.raises(DefinitionError):
+        await flow.start()
+
+
+UNUSABLE: dict[str, tuple[dict[str, Any], str, str]] = {
+    "text": ({"amount": "50000"}, "FACT_MISTYPED", "with 100, but the fact is '50000'"),
+    "a flag": ({"amount": True}, "FACT_MISTYPED", "with 100, but the fact is True"),
+    "another name": ({"sum": 50_000}, "FACT_MISSING", "without setting (its facts: sum)"),
+}
+
+
+@pytest.mark.parametrize("reads_amount", [True, False])
+@pytest.mark.parametrize(("facts", "event", "said"), UNUSABLE.values(), ids=UNUSABLE.keys())
+async def test_an_unusable_fact_does_not_skip_an_approval(
+    cluster: LocalCluster, facts: dict[str, Any], event: str, said: str, reads_amount: bool
+) -> None:
+    def expense() -> Any:
+        large = report.node(facts).facts["amount"] > 100
+        boss = approve("boss").when(large)
+        is_not_needed = ~large if reads_amount else ~boss.approved.present
+        payment = pay.node().after(boss.done, boss.skipped).join("any")
+        return payment.when(boss.approved | is_not_needed)
+
+    cluster.work(agent)
+    handle = await flow_of(expense).start(id="w")
+    with pytest.raises(WorkflowFailedError, match=r"node pay failed: .* the fact report\.amount"):
+        await handle.result()
+    assert not (await handle.info()).node("pay").task_ids
+    assert (event, "boss") in [(one.kind, one.node) for one in await handle.history()]
+    assert said in (await handle.explain()).nodes[0].reason
+    with pytest.raises(FailedPreconditionError, match="`coord workflow fork w report`"):
+        await handle.redrive()
+
+
+@pytest.mark.parametrize(
+    ("facts", "state"), [({}, "skipped"), ({"n": 2}, "done"), ({"n": "2"}, "failed")]
+)
+async def test_a_fact_whose_presence_is_tested_may_be_missing(
+    cluster: LocalCluster, facts: dict[str, Any], state: str
+) -> None:
+    def flow() -> None:
+        fact = report.node(facts).facts["n"]
+        pay.node().when(fact.present & (fact > 1))
+
+    cluster.work(agent)
+    handle = await flow_of(flow).start()
+    await cluster.settle()
+    assert str((await handle.info()).node("pay").state) == state
+
+
+@pytest.mark.parametrize("is_child", [False, True])
+@pytest.mark.parametrize(
+    ("rounds", "until", "outcome"),
+    [
+        ([{}, {}, {"good": True}], lambda facts: facts["good"], ("done", 3, "")),
+        ([{}, {}, {}], lambda facts: facts["good"], ("failed", 3, "which was not set")),
+        ([{}, {}, {}], lambda facts: ~facts["risky"], ("failed", 1, "which was not set")),
+        ([{"good": "yes"}, {}, {}], lambda facts: facts["good"], ("failed", 1, "another type")),
+    ],
+)
+async def test_only_the_earlier_rounds_of_a_loop_may_lack_a_fact(
+    cluster: LocalCluster,
+    rounds: list[dict[str, Any]],
+    until: Callable[[Any], Any],
+    outcome: tuple[str, int, str],
+    is_child: bool,
+) -> None:
+    def one_round(rounds: list[dict[str, Any]]) -> Any:
+        return play.node(rounds)
+
+    def flow() -> None:
+        loop = (flow_of(one_round, "round") if is_child else play).node(rounds).named("loop")
+        loop.loop(until=until(loop.facts), max_iterations=3)
+
+    cluster.work(agent)
+    handle = await flow_of(flow).start()
+    await cluster.settle()
+    found = (await handle.info()).node("loop")
+    assert (str(found.state), found.iteration) == outcome[:2]
+    assert outcome[2] in found.error
