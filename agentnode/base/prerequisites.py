@@ -16,6 +16,7 @@ from agentnode.base.version import running_version
 from coord.client import LimitBudget, NotFoundError, Rate
 from coord.common.records import dataclass
 from coord.pb.workflow_pb2 import WorkflowDefinition
+from coord.workflow.sparing import acting_for
 
 T = TypeVar("T")
 
@@ -62,7 +63,12 @@ def is_outdated() -> bool:
 
 
 async def with_prerequisites(
-    client: Client, needed: Prerequisites, call: Callable[[], Awaitable[T]], *, is_old: bool
+    client: Client,
+    needed: Prerequisites,
+    call: Callable[[], Awaitable[T]],
+    *,
+    is_old: bool,
+    is_spared: bool,
 ) -> T:
     """Return what a call returns that needs all this. Definitions are stored only if the cluster
     does not know one of them."""
@@ -74,8 +80,9 @@ async def with_prerequisites(
         except CoordError as error:
             if error.reason != "DEFINITION_NOT_FOUND" or not needed.definitions:
                 raise
-        for definition in needed.definitions:
-            await client.workflows.put(definition)
+        with acting_for(is_spared=is_spared):
+            for definition in needed.definitions:
+                await client.workflows.put(definition)
         return await call()
 
 

@@ -28,6 +28,7 @@ from coord.common.records import dataclass
 from coord.common.task_options.conflicts import check_options
 from coord.workflow.arguments import json_list
 from coord.workflow.bundle import Bundle
+from coord.workflow.sparing import acting_for
 
 R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
@@ -217,6 +218,7 @@ class ChildWorkflow(Generic[R]):
     retention_ms: int = 0
     again: Callable[[], Any] | None = None
     result_type: ValueType | None = None
+    is_spared: bool = False  # the parent's; `submit` runs outside its handler
 
     def signal(self, child_id: str) -> str:
         return f"$workflow:{child_id}"
@@ -228,14 +230,15 @@ class ChildWorkflow(Generic[R]):
                 uploaded(client, self.payload, task_id=parent.task_id) as payload,
                 limits_defined(client, self.prerequisites),
             ):
-                await client.workflows.start(
-                    self.definition,
-                    payload,
-                    workflow_id=child_id,
-                    retention_ms=self.retention_ms,
-                    parent=parent,
-                    version=self.version,
-                )
+                with acting_for(is_spared=self.is_spared):
+                    await client.workflows.start(
+                        self.definition,
+                        payload,
+                        workflow_id=child_id,
+                        retention_ms=self.retention_ms,
+                        parent=parent,
+                        version=self.version,
+                    )
         except CoordError as error:
             if error.reason != "IDEMPOTENCY_CONFLICT":  # as for tasks
                 raise

@@ -44,6 +44,7 @@ from coord.workflow.builder import Mappable
 from coord.workflow.bundle import Bundle
 from coord.workflow.decisions import decision_problems, reject_unless_spared
 from coord.workflow.problems import did_you_mean
+from coord.workflow.sparing import is_caller_spared
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -230,6 +231,7 @@ class WorkflowFunction(Generic[P, R]):
             version=self.app_version,
             pack=functools.partial(packed, self.result_type),
             result_type=self.result_type,
+            is_spared=is_caller_spared(),
         )
 
     def as_scheduled(self, *args: Any, **kwargs: Any) -> Mapping[str, Any]:

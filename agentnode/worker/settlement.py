@@ -188,7 +188,13 @@ class Settlement:
             result = await self._client.blobs.upload_value(result, task_id=held.claim.task_id)
         complete = partial(self._tasks.complete, held.claim, result, commit=outcome.commit)
         is_old = held.claim.is_behind
-        await with_prerequisites(self._client, outcome.prerequisites, complete, is_old=is_old)
+        await with_prerequisites(
+            self._client,
+            outcome.prerequisites,
+            complete,
+            is_old=is_old,
+            is_spared=held.claim.is_spared,
+        )
 
     async def _report_failure(self, held: HeldTask, failed: Failed) -> Ending:
         fail = partial(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -10,6 +11,7 @@ import pytest
 
 from coord.integrations.model_calls import prices
 from coord.integrations.model_calls.recording import describe
+from coord.integrations.model_calls.replies import Reply
 from coord.integrations.model_calls.tokens import counts_of, in_snake_case, unknown_counts
 from coord.integrations.usage import set_price
 
@@ -255,6 +257,97 @@ def test_the_fee_of_a_gateway_is_not_the_whole_price() -> None:
 
 def test_the_service_tier_changes_the_price() -> None:
     assert micro_usd("gpt-5", PLAIN, service_tier="flex") == micro_usd("gpt-5", PLAIN) / 2
+
+
+GEMINI = {"promptTokenCount": 1_000, "candidatesTokenCount": 100}
+
+
+@pytest.mark.parametrize(
+    ("terms", "tier"),
+    [
+        ({"serviceTier": "standard"}, ""),
+        ({"serviceTier": "unspecified"}, ""),
+        ({"trafficType": "ON_DEMAND"}, ""),
+        ({"serviceTier": "priority", "trafficType": "ON_DEMAND"}, ""),
+        ({"serviceTier": "priority"}, "priority"),
+        ({"trafficType": "ON_DEMAND_PRIORITY"}, "priority"),
+        ({"trafficType": "ON_DEMAND_FLEX"}, "flex"),
+        ({"trafficType": "PROVISIONED_THROUGHPUT"}, None),
+    ],
+)
+def test_a_tier_has_its_own_rate_or_none(terms: dict, tier: str | None) -> None:
+    with_rates, without = "gemini-4-neon", "gemini-3.5-flash"
+    expected = None if tier is None else micro_usd(with_rates, GEMINI, service_tier=tier)
+    assert micro_usd(with_rates, GEMINI | terms) == expected
+    assert (expected == micro_usd(with_rates, GEMINI)) == (tier == "")
+    assert (expected is None) == (tier is None)
+    assert micro_usd(without, GEMINI | terms) == (2_400 if tier == "" else None)
+
+
+@pytest.mark.parametrize(
+    ("terms", "price"),
+    [
+        ({"inference_geo": "global", "speed": "standard", "service_tier": "standard"}, 7_500),
+        ({"inference_geo": "not_available"}, 7_500),
+        ({"inference_geo": "us"}, 8_250),
+        ({"inference_geo": "us", "speed": "fast"}, 16_500),
+        ({"inference_geo": "us", "server_tool_use": {"web_search_requests": 1}}, 18_250),
+        ({"inference_geo": "moon"}, None),
+        ({"service_tier": "priority"}, None),
+    ],
+)
+def test_the_terms_of_a_claude_call(terms: dict, price: int | None) -> None:
+    assert micro_usd("claude-opus-5", PLAIN | terms) == price
+
+
+def by_modality(name: str, tokens: int) -> list[dict]:
+    return [{"modality": name, "tokens": tokens}]
+
+
+def grounded(tool: str) -> dict:
+    return {"grounding_tool_count": [{"type": tool, "count": 3}]}
+
+
+@pytest.mark.parametrize(
+    ("model", "more", "price"),
+    [
+        ("3.1-flash-lite", {}, 400),
+        ("3.1-flash-lite", {"input_tokens_by_modality": by_modality("audio", 1_000)}, 650),
+        ("3.1-flash-lite", {"total_tool_use_tokens": 1_000, "total_tokens": 2_100}, 650),
+        ("3.1-flash-lite", {"total_thought_tokens": 100, "total_tokens": 1_200}, 550),
+        ("3.1-flash-lite", {"total_tokens": 9_000}, None),
+        ("3.1-flash-lite", grounded("google_search"), 42_400),
+        ("2.5-flash", grounded("google_search"), 35_550),
+        ("3.1-flash-lite", grounded("google_maps"), None),
+        (
+            "3.1-flash-image-preview",
+            {"output_tokens_by_modality": by_modality("image", 100)},
+            6_500,
+        ),
+        ("omni-1.1-flash", {"output_tokens_by_modality": by_modality("video", 100)}, 3_250),
+    ],
+)
+def test_a_gemini_interaction_is_priced_by_what_it_used(
+    model: str, more: dict, price: int | None
+) -> None:
+    usage = {"total_input_tokens": 1_000, "total_output_tokens": 100, "total_tokens": 1_100}
+    assert micro_usd(f"gemini-{model}", usage | more) == price
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        {"output": [{"type": "image_generation_call", "status": "completed"}]},
+        {"output": [{"type": "code_interpreter_call", "status": "completed"}]},
+        {"candidates": [{"groundingMetadata": {"groundingChunks": [{"maps": {"title": "a"}}]}}]},
+        {"serviceTier": {"type": "reserved"}},
+    ],
+)
+def test_a_charge_that_the_list_lacks_leaves_a_call_unpriced(more: dict) -> None:
+    response, reply = {"model": "gpt-5", "usage": PLAIN, **more}, Reply(is_stream=False)
+    reply.feed(json.dumps(response).encode())
+    reply.finish()
+    assert [describe(one, "", "")["nano_usd"] for one in (response, reply.summary)] == [None, None]
 
 
 def test_a_batch_has_its_own_rate_or_none() -> None:

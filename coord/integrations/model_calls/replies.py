@@ -173,7 +173,7 @@ class Reply:
     def _note_fields(self, body: dict[str, Any]) -> None:
         if model := body.get("model") or body.get("modelVersion"):
             self.summary["model"] = model
-        for name in "id", "service_tier":
+        for name in "id", "service_tier", "serviceTier":
             if body.get(name):
                 self.summary[name] = body[name]
         if usage := body.get("usage") or in_snake_case(body.get("usageMetadata")):

@@ -495,6 +495,22 @@ async def test_googles_interactions_are_billed() -> None:
     assert (await in_step(body)).calls == [(100, 20)]
 
 
+@pytest.mark.parametrize(("served", "usd"), [("standard", pytest.approx(0.0024)), ("", None)])
+async def test_geminis_requested_tier_applies_unless_another_is_served(served: str, usd) -> None:
+    answer = {"usageMetadata": {"promptTokenCount": 1_000, "candidatesTokenCount": 100}}
+    headers = {"x-gemini-service-tier": served} if served else {}
+    transport = httpx.MockTransport(lambda _: httpx.Response(200, json=answer, headers=headers))
+    options = {"base_url": BASE_URL, "httpx_async_client": httpx.AsyncClient(transport=transport)}
+    google = metered(genai.Client(api_key="dummy", http_options=options))
+
+    async def body(_: Context) -> None:
+        await google.aio.models.generate_content(
+            model="gemini-3.5-flash", contents="Hi", config={"service_tier": "priority"}
+        )
+
+    assert (await in_step(body)).usd == [usd]
+
+
 @pytest.mark.parametrize("client", [None, openai.AsyncOpenAI, httpx2.Client(), ToolCaller()])
 def test_anything_else_is_refused(client: object) -> None:
     with pytest.raises(TypeError, match="metered takes a client of openai"):

@@ -101,6 +101,17 @@ async def advised(ctx: Context) -> None:
     charge_usage(ctx, None, {"model": "cent", "usage": {**USAGE, "iterations": iterations}})
 
 
+@agent.task()
+async def fell_back(ctx: Context) -> None:
+    """The response names the first model, as a stream does."""
+    iterations = [
+        {**USAGE, "type": "compaction"},
+        {**USAGE, "type": "message", "model": "dime"},
+        {**USAGE, "type": "fallback_message", "model": "cent"},
+    ]
+    charge_usage(ctx, None, {"model": "dime", "usage": {**USAGE, "iterations": iterations}})
+
+
 @agent.mailbox("chat")
 async def chat(ctx: Context) -> None:
     message = await ctx.receive_message()
@@ -196,6 +207,11 @@ async def test_repeated_and_overtaken_reports_count_once(cluster) -> None:
 async def test_an_advisor_has_its_own_price(cluster) -> None:
     await run(advised)
     assert await spent(cluster.client, "model") == {"dime": 0.1, "cent": 0.02}
+
+
+async def test_each_attempt_of_a_fallback_has_its_own_price(cluster) -> None:
+    await run(fell_back)
+    assert await spent(cluster.client, "model") == {"dime": 0.2, "cent": 0.01}
 
 
 async def test_absurd_usage_does_not_fail_the_task(cluster) -> None:

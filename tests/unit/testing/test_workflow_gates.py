@@ -174,18 +174,32 @@ async def test_an_added_approval_gates_the_nodes_that_are_added_with_it(
     assert await handle.result() == "paid"
 
 
-async def test_only_a_spared_run_may_still_ignore_a_decision(cluster: LocalCluster) -> None:
+@pytest.mark.parametrize("spawns", [False, True])
+async def test_only_a_spared_run_may_still_ignore_a_decision(
+    cluster: LocalCluster, spawns: bool
+) -> None:
     parents, flow = Agent(), flow_of(lambda: pay.node().after(approve("boss")))
 
     @parents.task()
+    async def spawn(ctx: Context) -> None:
+        ctx.spawn(flow)
+
+    @parents.task()
     async def parent(ctx: Context) -> Any:
-        return await ctx.call(flow)
+        return await ctx.call(flow_of(spawn_node, "outer") if spawns else flow)
+
+    def spawn_node() -> Any:
+        return spawn.node()
+
+    async def submit() -> Any:
+        handle = await parent.submit()
+        await cluster.settle()
+        return handle
 
     cluster.work(agent)
     cluster.work(parents)
-    with claiming_as_last_release(), pytest.warns(DefinitionWarning, match="ignores the decision"):  # noqa: PT031
-        handle = await parent.submit()
-        await cluster.settle()
+    with claiming_as_last_release(), pytest.warns(DefinitionWarning, match="ignores the decision"):
+        handle = await submit()
     (asked,) = await cluster.client.workflows.approvals()
     await cluster.client.workflows.decide(asked.workflow_id, "boss", approve=False)
     assert await handle.result() == "paid"
