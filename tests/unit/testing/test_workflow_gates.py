@@ -181,7 +181,7 @@ async def test_only_a_spared_run_may_still_ignore_a_decision(
     parents, flow = Agent(), flow_of(lambda: pay.node().after(approve("boss")))
 
     @parents.task()
-    async def spawn(ctx: Context) -> None:
+    async def spawn(ctx: Context) -> Any:
         ctx.spawn(flow)
 
     @parents.task()
