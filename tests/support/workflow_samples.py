@@ -365,8 +365,8 @@ _REAL_COMMIT = pb.Commit(facts={"score": pb.FactValue(real=0.5)}, items_in_resul
 MAP_SAMPLES: list[tuple[K, Message, Command]] = [
     (
         K.PUT_DEFINITION,
-        pb.PutDefinitionRequest(header=HEADER, definition=_WITH_LISTS),
-        PutDefinition(_WITH_LISTS_VALUE, *canonical(_WITH_LISTS)),
+        pb.PutDefinitionRequest(header=HEADER, definition=_WITH_LISTS, is_spared=True),
+        PutDefinition(_WITH_LISTS_VALUE, *canonical(_WITH_LISTS), is_spared=True),
     ),
     (
         K.COMPLETE_TASKS,
