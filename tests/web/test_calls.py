@@ -157,6 +157,14 @@ async def test_a_decision_must_say_whether_it_approves(http) -> None:
     assert decided["state"] == "NODE_STATE_DONE"
 
 
+async def test_a_definition_that_ignores_a_decision_is_refused(http) -> None:
+    pay = {"name": "pay", "task": {"task": {"queue": "q"}}, "after": [{"node": "a"}]}
+    body = {"definition": {"name": "w", "nodes": [{"name": "a", "approve": {}}, pay]}}
+    assert await refusal(http, "Workflows/PutDefinition", body) == (400, "INVALID_ARGUMENT")
+    pay["when"] = {"fact": {"node": "a", "name": "approved", "value": {"flag": True}}}
+    assert (await call(http, "Workflows/PutDefinition", body))["version"] == 1
+
+
 async def test_signals_without_an_id_are_distinct(http) -> None:
     task_id = (await call(http, "Tasks/Submit", TASK))["tasks"][0]["task_id"]
     signal = {"task_id": task_id, "name": "approval", "value": "Ada"}
