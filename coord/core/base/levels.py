@@ -360,6 +360,8 @@ SPARING_LEVEL: Final = 15
 """New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""
 REQUEST_IDS_LEVEL: Final = 15
 """Approval nodes have request IDs, and a decision on a repeated request needs its ID."""
+GATING_LEVEL: Final = 15
+"""A new definition is refused if a node ignores the decision of an approval that it follows."""
 FOLLOW_CODE_LEVEL: Final = 15
 """Schedules, rates and budgets follow what the connected workers declare."""
 CHECKED_BUDGETS_LEVEL: Final = 15

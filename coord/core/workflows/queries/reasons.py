@@ -52,6 +52,14 @@ _TEXTS: Final = {
         "cannot set {}: that task type computes it with a function, property or validator, so set"
         " the option on the node"
     ),
+    Why.MISSING_FACT: (
+        "its condition uses the fact {}, which was not set: correct the name or the task, or test"
+        " whether the fact is present"
+    ),
+    Why.MISTYPED_FACT: (
+        "its condition compares the fact {} with a value of another type: correct the condition or"
+        " the task that sets the fact"
+    ),
     Why.LARGE_OPTION: (
         "cannot set {}: the cluster does not read values of more than 1 MiB, so take it from a"
         " fact or a smaller result"
