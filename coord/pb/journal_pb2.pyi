@@ -107,12 +107,14 @@ class WriteJournalRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., items: _Optional[_Iterable[_Union[JournalItem, _Mapping]]] = ...) -> None: ...
 
 class JournalResult(_message.Message):
-    __slots__ = ("error", "known")
+    __slots__ = ("error", "known", "paused")
     ERROR_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
     error: _common_pb2.ItemError
     known: JournalEntry
-    def __init__(self, error: _Optional[_Union[_common_pb2.ItemError, _Mapping]] = ..., known: _Optional[_Union[JournalEntry, _Mapping]] = ...) -> None: ...
+    paused: bool
+    def __init__(self, error: _Optional[_Union[_common_pb2.ItemError, _Mapping]] = ..., known: _Optional[_Union[JournalEntry, _Mapping]] = ..., paused: _Optional[bool] = ...) -> None: ...
 
 class WriteJournalResponse(_message.Message):
     __slots__ = ("header", "results")

@@ -118,6 +118,7 @@ export class Execution implements Owner {
       isIdle: () => this.#isIdle(),
       flushOutput: () => services.output.flush(claim),
       onIdle: () => this.#schedule(),
+      onPause: () => this.setPaused(true),
       onSuspended: () => this.end({ type: "gone", reason: "the task is suspended" }),
       onError: (error: unknown) => this.abandon(error),
     };
@@ -185,7 +186,7 @@ export class Execution implements Owner {
     this.#abort("reason" in ending ? ending.reason : "the handler has ended");
   }
 
-  /** Takes the answer to each heartbeat. */
+  /** Takes the answer to each heartbeat, and to a write that has found the task paused. */
   setPaused(isPaused: boolean): void {
     if (this.#turns && (isPaused || this.#isPaused)) this.#schedule();
     this.#isPaused = isPaused;

@@ -41,7 +41,7 @@ export class Journal {
     { taskId, fencingToken }: pb.ClaimedTask,
     private readonly sessions: Sessions,
     private readonly batcher: Writes,
-    private readonly listener: { onIdle(): void; onError(error: unknown): void },
+    private readonly listener: { onIdle(): void; onPause(): void; onError(error: unknown): void },
   ) {
     this.lease = { taskId, fencingToken };
   }
@@ -128,6 +128,8 @@ export class Journal {
       writes.flatMap((write) => write.items),
       bytes,
     );
+    // The next heartbeat would report it too, but further steps could start before that.
+    if (results.some((result) => result.paused)) this.listener.onPause();
     for (const { items, onDone } of writes) {
       let failure: Error | undefined;
       for (const { error, known } of results.splice(0, items.length)) {

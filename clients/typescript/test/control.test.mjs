@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { task } from "coord-sdk";
+import { PermanentError, task } from "coord-sdk";
 import { aborted, client, crash, result, script, scripted, start, until } from "./harness.mjs";
 
 describe("find", { concurrency: true }, () => {
@@ -77,6 +77,29 @@ describe("onExit", { concurrency: true }, () => {
 });
 
 describe("pause", { concurrency: true }, () => {
+  it("stops a called child after its running step while its parent is dead", async () => {
+    const [seen, begun, death] = [[], Promise.withResolvers(), Promise.withResolvers()];
+    let signal;
+    const hotel = script(async (ctx) => {
+      signal = ctx.signal;
+      await ctx.step("search", () => (seen.push("search"), begun.resolve(), death.promise));
+      await ctx.once("book", () => seen.push("book"));
+    });
+    const flight = async () => {
+      await begun.promise;
+      if (!seen.includes("retry")) throw new PermanentError("sold out");
+    };
+    const run = await start((ctx) => Promise.all([ctx.call("hotel", scripted, hotel), ctx.step("flight", flight)]));
+    await assert.rejects(run.result(), { name: "TaskFailedError" });
+    death.resolve();
+    await aborted(signal);
+    assert.deepEqual([signal.reason.message, seen], ["the task is suspended", ["search"]]);
+    seen.push("retry");
+    await run.retry();
+    await run.result();
+    assert.deepEqual(seen, ["search", "retry", "book"]);
+  });
+
   for (const kind of ["step", "once"]) {
     it(`records the running ${kind} of a child, frees the worker, and keeps locks, signals and attempts`, async () => {
       const [begun, ended, lock] = [[], [], randomUUID()];

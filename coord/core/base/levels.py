@@ -350,6 +350,8 @@ EXCLUSIVE_TYPES_LEVEL: Final = 15
 """A worker that starts is refused if another application's workers have one of its task types."""
 SPARING_LEVEL: Final = 15
 """New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""
+ORPHANS_LEVEL: Final = 15
+"""A child records that its parent awaits it, and pauses while that parent is dead."""
 FOLLOW_CODE_LEVEL: Final = 15
 """Schedules, rates and budgets follow what the connected workers declare."""
 DEFAULT_PINS_LEVEL: Final = 15

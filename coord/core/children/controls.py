@@ -13,6 +13,7 @@ from coord.core.base.bounds import validate_name
 from coord.core.base.context import Context
 from coord.core.base.levels import PURGED_PAUSE_LEVEL
 from coord.core.base.refusal import Rejected
+from coord.core.children.orphans import review_orphans
 from coord.core.children.state import ChildTables
 from coord.core.children.waiting import review_waits
 from coord.core.domain import CommandSpec
@@ -101,6 +102,9 @@ def review(ctx: Context, tables: ChildTables, serial: int) -> None:
     tasks, controls = tables.tasks, tables.family.controls
     review_waits(ctx, tables, serial)
     if tables.family.jobs.size:  # a dead run has exited, and must cancel its children first
+        return
+    if controls.orphans.rows.size and review_orphans(ctx, tables, serial):
+        controls.make_due(serial)
         return
     is_gone = serial not in tasks.tasks and serial not in tables.family.children
     if is_gone:

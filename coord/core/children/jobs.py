@@ -14,25 +14,22 @@ from coord.core.base.context import Context
 from coord.core.base.replies import ReplyKind
 from coord.core.base.values import Value
 from coord.core.children.controls import PAUSE_TASK, review
+from coord.core.children.orphans import PAUSING, cancel_child, pause_some
 from coord.core.children.retrying import RETRY_CHILD, ChildRetried
 from coord.core.children.state import ChildTables, check, make_tables, tables_size
 from coord.core.domain import Chore, Domain, Follow
 from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry
-from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.controls import EXIT_TIMER
 from coord.core.tasks.covering import index_turns
 from coord.core.tasks.family import FamilyJob, JobKind, Link
 from coord.core.tasks.holding import mark_active
-from coord.core.tasks.lifecycle.ending import abandon, cancel, may_abandon
+from coord.core.tasks.lifecycle.ending import abandon, may_abandon
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
-from coord.core.tasks.records import task_id_of
 from coord.core.tasks.retention import keep_completed
 from coord.core.tasks.states import COMPLETED, SUSPENDED
 from coord.core.tasks.transitions import arm
 from coord.core.workflows.evaluation import engine
 from coord.core.workflows.lifecycle import transitions as workflows
-from coord.core.workflows.lifecycle.transitions import DEFAULT_GRACE_MS
-from coord.core.workflows.state.records import GOES_ON, Why, WorkflowState
 
 _SIGNAL: Final = int(JobKind.SIGNAL)
 _CANCEL: Final = int(JobKind.CANCEL)
@@ -63,6 +60,8 @@ def go_on(ctx: Context, tables: ChildTables, max_steps: int) -> int:
         elif job.kind == _SIGNAL:
             signal_parent(ctx, tables.flows.journals, job.parent, job.signal)
             done += 1
+        elif job.kind in PAUSING:
+            done += pause_some(ctx, tables, job, max_steps - done)
         else:
             done += _visit(ctx, tables, job, max_steps - done)
         if tables.flows.jobs:
@@ -98,7 +97,10 @@ def _descend(ctx: Context, tables: ChildTables, kind: JobKind, child: int) -> in
     for serial in [child, *nodes]:
         task = tasks.tasks.get(serial)
         if kind is JobKind.ABANDON and task is not None and may_abandon(tasks, task):
-            abandon(ctx, tasks, tasks.queues.edit(task.queue), tasks.tasks.edit(serial))
+            if tables.family.controls.has_cleanups(serial):
+                abandon(ctx, tasks, tasks.queues.edit(task.queue), tasks.tasks.edit(serial))
+            else:  # it stays dead, so that a retry of its caller still retries it
+                tables.family.visit_children(JobKind.CANCEL, serial)
             continue
         if kind is JobKind.AWAIT and tables.is_active(serial):
             mark_active(tasks, serial)
@@ -110,18 +112,11 @@ def _cancel(ctx: Context, tables: ChildTables, serial: int, link: Link) -> None:
     if not link.called:
         return
     controls = tables.family.controls
-    if controls.pending.rows.size and (link.is_workflow or tables.tasks.tasks[serial].finished):
+    may_be_waiting = controls.pending.rows.size or controls.orphans.rows.size
+    if may_be_waiting and (link.is_workflow or tables.tasks.tasks[serial].finished):
         tables.family.push(FamilyJob(int(JobKind.ABANDON), link.parent, "", serial, serial))
-    if link.is_workflow:
-        if tables.flows.workflows[serial].state in GOES_ON:
-            workflow = tables.flows.workflows.edit(serial)
-            why = (int(Why.ASKED), f"its parent {task_id_of(link.parent)} was cancelled")
-            goal = WorkflowState.CANCELLED
-            workflows.stop(ctx, tables.flows, workflow, goal, why, DEFAULT_GRACE_MS)
-    elif not tables.tasks.tasks[serial].finished:
-        task = tables.tasks.tasks.edit(serial)
-        note_cause(ctx, task, Cause.PARENT_CANCELLED, link.parent)
-        cancel(ctx, tables.tasks, tables.tasks.queues.edit(task.queue), task)
+    if link.is_workflow or not tables.tasks.tasks[serial].finished:
+        cancel_child(ctx, tables, serial, link.parent)
     elif tables.tasks.tasks[serial].state is not COMPLETED and serial in controls.active.rows:
         tables.family.visit_children(JobKind.CANCEL, serial)  # or a cleanup might wait forever
 

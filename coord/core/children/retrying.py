@@ -17,6 +17,7 @@ from coord.core.domain import CommandSpec
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
 from coord.core.tasks.commands.shared import HOLDS, ITEM_US, task_id_in, validate_lease
+from coord.core.tasks.family import FamilyJob, JobKind
 from coord.core.tasks.lifecycle.descendants import is_retry_due
 from coord.core.tasks.lifecycle.readmitting import check_readmission, readmit
 from coord.core.tasks.records import serial_of
@@ -82,6 +83,8 @@ def _retry(ctx: Context, tables: ChildTables, command: RetryChild) -> Rejected |
     retried = (_resume if link.is_workflow else _requeue)(ctx, tables, serial, command)
     if isinstance(retried, Rejected):
         return retried
+    if retried and link.parent in tables.family.controls.orphans.rows:
+        tables.family.push(FamilyJob(int(JobKind.PAUSE_CALLED), link.parent, "", serial, serial))
     if not link.observed:
         tables.family.links.edit(serial).observed = True
     return ChildRetried(retried, ctx.revision)

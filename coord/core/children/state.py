@@ -8,12 +8,13 @@ from typing import Any, Final
 
 from coord.common.journal_keys import RESTART_KEY
 from coord.core.base.invariants import invariant
-from coord.core.base.levels import CHILDREN_LEVEL, CONTROLS_LEVEL, OUTLASTING_LEVEL
+from coord.core.base.levels import CHILDREN_LEVEL, CONTROLS_LEVEL, ORPHANS_LEVEL, OUTLASTING_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.table import Table
 from coord.core.state import State
 from coord.core.tasks.family import Family, JobKind, Link
-from coord.core.tasks.states import CANCELLED, COMPLETED, DEAD, SUSPENDED
+from coord.core.tasks.orphans import must_rest
+from coord.core.tasks.states import CANCELLED, COMPLETED, DEAD, SCHEDULED, SUSPENDED
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.lifecycle.transitions import has_pending_handlers
 from coord.core.workflows.state.records import GOES_ON, TERMINAL
@@ -44,7 +45,21 @@ class ChildTables:
             return True
         return self.is_unfinished(serial)
 
+    def is_at_rest(self, serial: int) -> bool:
+        """Return whether a task or workflow is an orphan whose running steps have finished."""
+        controls = self.family.controls
+        if serial not in controls.orphans.rows:
+            return False
+        if (task := self.tasks.tasks.get(serial)) is not None:
+            return task.is_at_rest
+        return self.flows.workflows[serial].state in GOES_ON and not controls.finishing.newest(
+            serial
+        )
+
     def is_unfinished(self, serial: int) -> bool:
+        """An orphan at rest counts as finished, as its dead caller does."""
+        if self.family.controls.orphans.rows.size and self.is_at_rest(serial):
+            return False
         task, workflow = self.tasks.tasks.get(serial), self.flows.workflows.get(serial)
         if workflow is not None:
             return workflow.state not in TERMINAL or has_pending_handlers(workflow)
@@ -67,6 +82,7 @@ def check(state: State) -> None:
     family = tables.family
     _check_controls(state, tables)
     _check_waits(state, tables)
+    _check_orphans(state, tables)
     unused = not len(family.links) and not len(family.jobs)
     invariant(unused or state.level >= CHILDREN_LEVEL, "children need their level", state.level)
     for serial in family.unlinked:
@@ -125,6 +141,7 @@ def _check_controls(state: State, tables: ChildTables) -> None:
     for serial, task in state.tasks.items():
         is_pending = serial in controls.pending.rows and not task.finished
         is_held = is_pending or serial in controls.held.rows
+        is_held = is_held or (task.is_at_rest and task.parked)
         if is_held or task.flow is None:
             invariant(is_held == (task.parked and task.state is SUSPENDED), "held tasks", serial)
         invariant(task.finished or serial not in controls.exits, "an exit is final", serial)
@@ -157,6 +174,25 @@ def _check_waits(state: State, tables: ChildTables) -> None:
         invariant(is_needed or run in controls.due, "a turn is kept for cleanups", run)
     for run in controls.exiting:
         invariant(run in state.tasks and state.tasks[run].state is DEAD, "a dead run exits", run)
+
+
+def _check_orphans(state: State, tables: ChildTables) -> None:
+    controls = tables.family.controls
+    orphans = controls.orphans.rows
+    invariant(not orphans.size or state.level >= ORPHANS_LEVEL, "orphans need their level", 0)
+    for serial, task in state.tasks.items():
+        rests = task.lease is None and must_rest(tables.tasks, task)
+        invariant(task.is_at_rest == rests, "an orphan without a lease is at rest", serial)
+        invariant(not rests or task.state in (SCHEDULED, SUSPENDED), "an orphan waits", serial)
+    for serial, run in orphans.items():
+        exists = tables.is_at_rest(serial) or tables.is_unfinished(serial)
+        invariant(exists, "an orphan is unfinished", serial)
+        may_continue = tables.is_at_rest(run) or tables.is_unfinished(run)
+        is_dead = run in state.tasks and state.tasks[run].state is DEAD
+        invariant(is_dead or may_continue or run in controls.due, "an orphan has a cause", serial)
+    for serial in controls.finishing.rows:
+        is_working = serial in orphans and (serial in controls.due or not tables.is_at_rest(serial))
+        invariant(is_working, "a finishing orphan is not at rest", serial)
 
 
 def _is_due(tables: ChildTables, kind: JobKind, parent: int, child: int) -> bool:

@@ -40,7 +40,7 @@ from coord.core.sessions.liveness import is_open
 from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
-from coord.core.tasks.holding import paused_by
+from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.parking import parked_reason, return_cause
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import line_of_task
@@ -158,7 +158,11 @@ def _turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
     if holder.finished and holder.flow is not None and flows.check_retry(holder) is not None:
         workflow = flows.place_of(holder).workflow_id
     holder_is = "parked" if parked_reason(holder) else holder.state.name.lower()
-    if holder.lease is None and not holder.finished and paused_by(state.task_tables, holder.serial):
+    if (
+        holder.lease is None
+        and not holder.finished
+        and stopped_by(state.task_tables, holder.serial)
+    ):
         holder_is = "paused"
     return [held_in_line(key, holder.task_id, holder_is, ahead, workflow)]
 

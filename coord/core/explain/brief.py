@@ -18,7 +18,7 @@ from coord.core.scheduling.queries import moment
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.family import TASK_SIGNAL, child_in_signal
-from coord.core.tasks.holding import paused_by
+from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.mail import REPLY, mailbox_in, shown_signals
 from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.records import Task, serial_of
@@ -53,7 +53,7 @@ def awaited_by(
 def _awaited(state: State, task: Task, now_ms: int, takes: OpenTakes | None) -> Awaited | None:
     if task.finished:
         return None
-    if paused_by(state.task_tables, task.serial):
+    if stopped_by(state.task_tables, task.serial):
         return Awaited("pause")
     if parked_reason(task):
         return Awaited("parked")

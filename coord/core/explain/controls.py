@@ -11,7 +11,7 @@ from coord.core.explain.relatives import Relatives
 from coord.core.state import State
 from coord.core.tasks.controls import SCHEDULE
 from coord.core.tasks.covering import keeper_ahead, key_of
-from coord.core.tasks.holding import is_cleaned_up
+from coord.core.tasks.holding import is_cleaned_up, paused_by
 from coord.core.tasks.lifecycle.readmitting import check_readmission
 from coord.core.tasks.queries import TaskInfo
 from coord.core.tasks.records import Task, serial_of, task_id_of
@@ -24,14 +24,38 @@ _NO_RETRY: Final = {
 }
 
 
-def pause_of(info: TaskInfo) -> list[tuple[str, str]]:
-    if not info.paused_by:
+def pause_of(tables: TaskTables, task: Task, info: TaskInfo) -> list[tuple[str, str]]:
+    """Say why a task is paused. An operator's pause is named before a dead caller."""
+    ending = ", and stops after its running steps" if info.state is CLAIMED else ""
+    if info.paused_by and paused_by(tables, task.serial):
+        who = "it" if info.paused_by == info.task_id else f"its ancestor {info.paused_by}"
+        said = f"{who} is paused until {cited('coord task resume', info.paused_by)}"
+        return [("PAUSED", said + ending)]
+    said = orphan_text(tables, task.serial, ending)
+    return [("PAUSED", said), ("ORPHANED", "")] if said else []
+
+
+def orphan_text(tables: TaskTables, serial: int, ending: str = "") -> str:
+    """Return why a task or workflow is paused as an orphan, or "" if it is none."""
+    if not (run := tables.family.controls.orphans.rows.get(serial)):
+        return ""
+    caller, name = tables.tasks.get(run), task_id_of(run)
+    if caller is None:
+        return "it is paused until a workflow around it has its concurrency key again"
+    if not caller.finished:
+        return f"it is paused until its caller {name} has its lock again{ending}"
+    return (
+        f"it is paused because its caller {name} is dead{ending}: it continues when {name} is"
+        f" retried, and is cancelled when {name} is cancelled or purged"
+    )
+
+
+def orphans_of(tables: TaskTables, task: Task) -> list[tuple[str, str]]:
+    """Describe the descendants that are paused because a task is dead."""
+    if task.state is not DEAD or not (count := tables.family.controls.orphans.count(task.serial)):
         return []
-    who = "it" if info.paused_by == info.task_id else f"its ancestor {info.paused_by}"
-    said = f"{who} is paused until {cited('coord task resume', info.paused_by)}"
-    if info.state is CLAIMED:
-        said += ", and stops after its running steps"
-    return [("PAUSED", said)]
+    said = f"it has {counted(count, 'paused descendant')}, which a retry resumes"
+    return [("HAS_ORPHANS", said)]
 
 
 def cleanups_of(tables: TaskTables, task: Task, relatives: Relatives) -> list[tuple[str, str]]:

@@ -73,7 +73,7 @@ class LockReport:
             elif block.stage == Stage.ENTERED:
                 found.append(("LOCK_LOST", self._lost(task, block)))
                 is_taken |= not blocks.is_intact(block)
-            elif not task.finished and block.stage != Stage.ENDED and signal not in described:
+            elif task.keeps_locks and block.stage != Stage.ENDED and signal not in described:
                 blocker = self.awaited(task, signal)
                 assert blocker is not None
                 found.append(("WAITING", blocker.why))

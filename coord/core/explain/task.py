@@ -28,6 +28,7 @@ from coord.core.explain.blockers import ON_HOLD, behind, blockers_of, sees, work
 from coord.core.explain.controls import (
     cleanup_waits,
     cleanups_of,
+    orphans_of,
     pause_of,
     retry_refusal,
     would_repeat_effects,
@@ -90,6 +91,7 @@ class Explanation(NamedTuple):
     child or a cleanup, and STOP_ERROR that such a wait was given up.
     PAUSED comes first if a task or its ancestor
     is paused. A pending cleanup has CLEANUP, and its run CLEANUP_PENDING or CLEANUP_FAILED.
+    ORPHANED follows PAUSED if a dead caller has caused the pause, and that caller has HAS_ORPHANS.
     CLEANED_UP or RETRY_REFUSED means that a retry is refused.
     RUNNING is followed by AWAITS_LIMIT while a block or a model request waits for a limit.
     For UNREAD_SIGNAL and WORKSPACE_MOVED, see `coord.core.explain.journal`."""
@@ -159,10 +161,10 @@ def explain_task(
     if state.ctx.on_hold and not task.finished:
         found = [ON_HOLD, *[one for one in found if one != ON_HOLD]]
     relatives = relatives_of(state, task.serial, caller)
-    found = pause_of(info) + found + cleanups_of(state.task_tables, task, relatives)
-    found += cleanup_waits(state, task, now_ms) + retry_refusal(state, task)
+    found = pause_of(state.task_tables, task, info) + found + orphans_of(state.task_tables, task)
+    found += cleanups_of(state.task_tables, task, relatives) + cleanup_waits(state, task, now_ms)
     blocked, child = _blocked_child(state, task, relatives, now_ms, caller)
-    found += blocked + locks.stopping(task) + _stop_error(task)
+    found += retry_refusal(state, task) + blocked + locks.stopping(task) + _stop_error(task)
     about_release, lead = _release(state, task, workers)
     found += locks.of(task, signals) + _uncounted(task) + _blocking(task) + about_release
     found += journal_findings(state, task) if reads_journal else []
@@ -206,7 +208,7 @@ def _activity_of(state: State, now_ms: int, caller: Grants | None, task: Task) -
         return "has finished"
     if task.state is TaskState.CLAIMED:
         return f"is running on {info.worker or f'session {info.session_id}'}"
-    if info.paused_by:
+    if info.paused_by or task.is_at_rest:
         return "is paused"
     if task.parked:
         return "belongs to a paused workflow"
@@ -418,7 +420,8 @@ def _blocker_of(task_id: str, name: str) -> Blocker:
 
 
 def _parked(state: State, task: Task, info: TaskInfo) -> list[tuple[str, str]]:
-    if info.place is None or task.serial in state.task_tables.family.controls.held.rows:
+    is_held = task.is_at_rest or task.serial in state.task_tables.family.controls.held.rows
+    if info.place is None or is_held:
         return []
     paused = ascii(info.place.workflow_id)
     return [("WORKFLOW_PAUSED", f"workflow {paused} or one of its parents is paused")]

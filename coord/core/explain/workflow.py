@@ -19,6 +19,7 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted
 from coord.core.explain.blockers import ON_HOLD
+from coord.core.explain.controls import orphan_text
 from coord.core.explain.limit_waits import OpenTakes, limit_waits
 from coord.core.explain.task import RETRY_LATEST, explain_task
 from coord.core.scheduling.blockers import BUDGET, held_by_limit, obstructions
@@ -140,6 +141,8 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> tup
         text += f"; {why}"
     if workflow.undo_state in _UNDONE_BY_PARENT:
         text += f"; {_UNDONE_BY_PARENT[workflow.undo_state]}"
+    if pause := orphan_text(state.task_tables, workflow.serial):
+        text += f"; {pause}"
     if turn := turn_text(flow_tables(state), workflow):
         text += f"; {turn}"
     if state.ctx.on_hold and workflow.state not in TERMINAL:

@@ -25,7 +25,7 @@ _GAVE_UP: Final = (
 def expire_waits(ctx: Context, tables: RunLockTables, at: BlockId) -> None:
     """End the overdue waits of a block. A task that was retried is inside its block again."""
     block, task = tables.blocks.rows[at], tables.tasks.tasks.get(at[0])
-    is_inside = block.stage != Stage.ENDED and task is not None and not task.finished
+    is_inside = block.stage != Stage.ENDED and task is not None and task.keeps_locks
     overdue = [one for one, until_ms in tables.blocks.open_waits(at) if until_ms <= ctx.now_ms]
     if any(one != at[1] or (not is_inside and is_held_back(tables.locks, at)) for one in overdue):
         note_error(tables.tasks, at[0], _GAVE_UP.format(block.name[1]))
@@ -52,5 +52,5 @@ def make_way(ctx: Context, tables: RunLockTables, serial: int, name: Name) -> No
         task = tables.tasks.tasks.get(at[0])
         if blocks.rows[at].stage == Stage.ENDED:
             end_block(ctx, tables.locks, at)
-        elif task is not None and task.finished:
+        elif task is not None and not task.keeps_locks:
             set_aside(ctx, tables.locks, at)

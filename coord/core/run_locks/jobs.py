@@ -81,7 +81,7 @@ def _review_block(ctx: Context, tables: RunLockTables, at: BlockId) -> None:
     stopping.finish_if_unlocked(ctx, tables.tasks, at[0])
     if block.stage == Stage.ENDED:
         end_block(ctx, tables.locks, at)
-    if task is None or task.finished:
+    if task is None or not task.keeps_locks:
         return
     if block.stage == Stage.WAITING and block.token:
         tables.blocks.rows.edit(at).stage = int(Stage.ENTERED)
@@ -102,7 +102,7 @@ def _review_task(ctx: Context, tables: RunLockTables, serial: int) -> int:
             end_block(ctx, tables.locks, at)
         elif task is not None and tables.blocks.rows[at].is_provisional and parked_reason(task):
             set_aside(ctx, tables.locks, at)
-    if task is None or task.finished:
+    if task is None or not task.keeps_locks:
         blocks = tables.blocks.of(serial)
         for at in blocks:
             if task is None or task.state is COMPLETED:

@@ -74,7 +74,7 @@ def check(state: State) -> None:
         task = state.tasks.get(at[0])
         invariant(task is not None and task.state is not COMPLETED, "a block has its task", at)
         assert task is not None
-        if task.finished:
+        if not task.keeps_locks:
             invariant(lock is None and waiter is None, "a finished task has no locks", at)
         elif block.stage == Stage.WAITING:
             invariant(waiter is not None, "a waiting block is in its queue", at)

@@ -63,6 +63,10 @@ class Relation:
         found = self.index.between((owner, 0), (owner + 1, 0), (True, False), True)
         return next(iter(found), (0, 0))[1]
 
+    def oldest(self, owner: int) -> int:
+        """Return the lowest serial of an owner, or 0."""
+        return next(iter(self.index.between((owner, 0), (owner + 1, 0))), (0, 0))[1]
+
     def count(self, owner: int) -> int:
         return self.index.rank((owner + 1, 0)) - self.index.rank((owner, 0))
 
@@ -76,9 +80,11 @@ class Controls:
         "due",
         "exiting",
         "exits",
+        "finishing",
         "held",
         "keepers",
         "kept",
+        "orphans",
         "pauses",
         "pending",
     )
@@ -100,6 +106,10 @@ class Controls:
             "kept_turns", _encode_kept, _decode_kept, place=647
         )
         self.exiting: Table[int, int] = Table("exiting_runs", _encode, _decode, place=648)
+        # For these two, see `coord.core.tasks.orphans`. The first is by the run that they wait for.
+        self.orphans = Relation("orphans", 638)
+        # The orphans in a workflow that are not at rest yet, by that workflow.
+        self.finishing = Relation("finishing_orphans", 639)
         # ---- derived
         self.keepers: SortedKeys[tuple[Turn, int]] = SortedKeys()
 
@@ -124,7 +134,7 @@ class Controls:
         return (self.held.rows.get(serial) or 0) < 0
 
     def relations(self) -> tuple[Relation, ...]:
-        return self.held, self.pending, self.active
+        return self.held, self.pending, self.active, self.orphans, self.finishing
 
     def has_cleanups(self, serial: int) -> bool:
         """Return whether a run has a cleanup that has not started."""
@@ -145,8 +155,31 @@ class Controls:
         """Make a task or workflow due, if any row depends on it."""
         matters = serial in self.exits or serial in self.active.rows or self.held.newest(serial)
         matters = matters or serial in self.covered or serial in self.kept or serial in self.exiting
-        if matters or serial in self.pauses:
+        if matters or serial in self.pauses or self.has_orphans(serial):
             self.make_due(serial)
+
+    def has_orphans(self, serial: int) -> bool:
+        """Return whether an orphan waits for a task or workflow."""
+        return self.orphans.rows.size > 0 and self.orphans.newest(serial) > 0
+
+    def add_orphan(self, serial: int, run: int, *, workflow: int) -> None:
+        """Make a task or workflow wait for a run. `workflow` is the one around it, or 0."""
+        self.orphans.add(serial, run)
+        if workflow:
+            self.finishing.add(serial, workflow)
+        self.make_due(serial)
+        self.make_due(run)
+
+    def note_rest(self, serial: int) -> None:
+        """Record that an orphan no longer keeps its workflow from coming to rest."""
+        if workflow := self.finishing.rows.get(serial):
+            self.finishing.discard(serial)
+            self.make_due(workflow)
+
+    def drop_orphan(self, serial: int) -> None:
+        """Remove the rows of a task or workflow that is no longer an orphan, if it has any."""
+        self.note_rest(serial)
+        self.orphans.discard(serial)
 
     def make_due(self, serial: int) -> None:
         if serial not in self.due:
@@ -156,7 +189,7 @@ class Controls:
     def in_use(self) -> bool:
         """False if the end of a task or workflow can change none of these rows."""
         cleanups = self.pending.rows.size or self.active.rows.size or self.exits.size
-        waits = self.covered.size or self.kept.size
+        waits = self.covered.size or self.kept.size or self.orphans.rows.size
         return bool(waits or cleanups or self.pauses.size or self.held.rows.size)
 
 

@@ -117,6 +117,7 @@ def note_end(ctx: Context, tables: TaskTables, task: Task, *, exits: bool) -> No
     if not controls.in_use:
         return
     controls.held.discard(task.serial)
+    controls.drop_orphan(task.serial)
     controls.review(task.serial)
     is_repeat = task.serial in controls.exits or (
         task.serial not in tables.tasks and not controls.has_cleanups(task.serial)

@@ -53,6 +53,7 @@ class Link:
     observed: bool = False  # the parent has seen it fail
     cleanup: bool = False  # see `coord.core.tasks.controls`
     blocks: tuple[BlockId, ...] = ()  # see `coord.core.tasks.covering`
+    awaited: bool = False  # it pauses while its parent is dead: see `coord.core.tasks.orphans`
 
 
 class JobKind(IntEnum):
@@ -60,6 +61,9 @@ class JobKind(IntEnum):
 
     SIGNAL = 1  # tell the parent that a child has ended
     CANCEL = 2  # cancel the called children
+    PAUSE_AWAITED = 10  # make orphans of the awaited children of a dead task
+    PAUSE_CALLED = 11  # of the called children of an orphan
+    PAUSE_NODES = 12  # of the tasks and workflows in a workflow that is an orphan
     RELEASE = 3  # stop keeping the children
     AWAIT = 4  # make a first cleanup wait for the descendants that already exist
     ABANDON = 5  # trigger the cleanups of dead descendants
@@ -183,8 +187,9 @@ def _decode_names(row: GivenRow) -> tuple[int, tuple[str, ...]]:
 
 def _encode_link(child: int, link: Link) -> Row:
     row = (child, link.parent, link.is_workflow, link.called, link.hedged, link.kept)
-    if link.blocks:
-        return (*row, link.winner, link.inherited, link.observed, link.cleanup, link.blocks)
+    if link.blocks or link.awaited:
+        rest = (link.winner, link.inherited, link.observed, link.cleanup, link.blocks)
+        return (*row, *rest, True) if link.awaited else (*row, *rest)
     if link.cleanup:
         return (*row, link.winner, link.inherited, link.observed, True)
     if link.observed:
@@ -199,6 +204,7 @@ def _decode_link(row: GivenRow) -> tuple[int, Link]:
     link.inherited = tuple(row[7]) if len(row) > 7 else ()
     link.observed, link.cleanup = len(row) > 8 and row[8], len(row) > 9 and row[9]
     link.blocks = tuple([(owner, number) for owner, number in row[10]]) if row[10:] else ()
+    link.awaited = len(row) > 11
     return row[0], link
 
 

@@ -41,12 +41,22 @@ def paused_by(tables: TaskTables, serial: int) -> int:
     return 0
 
 
-def holding_pause(tables: TaskTables, task: Task) -> int:
-    """Return the paused run that keeps a task from workers, or 0. A gang must start as a whole, so
-    its tasks are held only after their first claim."""
+def stopped_by(tables: TaskTables, serial: int) -> int:
+    """Return the run because of which a task may start no step, or 0: one that is paused, or one
+    that it waits for as an orphan (`coord.core.tasks.orphans`)."""
+    orphans = tables.family.controls.orphans.rows
+    return paused_by(tables, serial) or (orphans.size and orphans.get(serial)) or 0
+
+
+def is_new_gang(task: Task) -> bool:
+    """A gang must start as a whole, so its tasks are held only after their first claim."""
     demands = None if task.needs is None else task.needs.demands
-    is_new_gang = demands is not None and demands.gang and not task.token
-    return 0 if is_new_gang else paused_by(tables, task.serial)
+    return demands is not None and demands.gang > 0 and not task.token
+
+
+def holding_pause(tables: TaskTables, task: Task) -> int:
+    """Return the paused run that keeps a task from workers, or 0."""
+    return 0 if is_new_gang(task) else paused_by(tables, task.serial)
 
 
 def set_paused(ctx: Context, tables: TaskTables, serial: int, *, paused: bool) -> None:

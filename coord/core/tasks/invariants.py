@@ -28,7 +28,7 @@ from coord.core.tasks.queues.turns import blocks_key, is_in_line, line_name
 from coord.core.tasks.records import RETENTION_TIMER, TASK_TIMER, Task
 from coord.core.tasks.retention import kept_ms, purged_at_ms, stone_ends_ms
 from coord.core.tasks.states import REACHABLE, TaskState
-from coord.core.tasks.transitions import keeps_key
+from coord.core.tasks.transitions import indexed_needs, keeps_key
 
 
 def check(state: State) -> None:
@@ -238,7 +238,7 @@ def _check_concurrency_keys(queue: Queue, own: list[Task]) -> None:
     for task in own:
         if task.needs is not None and not task.finished:
             runs = task.state is TaskState.CLAIMED or keeps_key(task)
-            counted.enter(task.type, task.needs, task.serial, runs=runs)
+            counted.enter(task.type, indexed_needs(task, task.needs), task.serial, runs=runs)
         if task.needs is not None and is_in_line(task):
             waits = task.needs.waits_turn
             counted.lines.add(line_name(task.needs), task.serial, waits=waits)

@@ -24,7 +24,7 @@ from coord.core.tasks.cache.sharing import (
 from coord.core.tasks.causes import error_cause, error_text
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.flows import TaskPlace
-from coord.core.tasks.holding import paused_by
+from coord.core.tasks.holding import paused_by, stopped_by
 from coord.core.tasks.lifecycle.debouncing import merged_into
 from coord.core.tasks.lifecycle.inheriting import trace_of
 from coord.core.tasks.mail import shown_signals
@@ -135,7 +135,7 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
     """Return a task as readers see it."""
     now_ms = max(now_ms, state.now_ms)
     lease, spec, is_dropped = task.lease, spec_of(task), is_compact(state.task_tables, task)
-    pause = paused_by(state.task_tables, task.serial)
+    pause = stopped_by(state.task_tables, task.serial)
     if is_dropped:  # only a fork may still use it
         spec.payload = b""
     return TaskInfo(
@@ -173,10 +173,17 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         merged_into=merged_into(state.task_tables, task),
         release=task.release,
         stop_error=task.stop_error,
-        paused_by=task_id_of(pause if pause in state.tasks else task.serial)
-        if pause and (pause == task.serial or not task.finished)
-        else "",
+        paused_by=_shown_pause(state, task, pause) if pause else "",
     )
+
+
+def _shown_pause(state: State, task: Task, run: int) -> str:
+    """The pause of a purged run is resumed through its descendants, so these name themselves."""
+    if run != task.serial and task.finished:
+        return ""
+    if run in state.tasks:
+        return task_id_of(run)
+    return task.task_id if paused_by(state.task_tables, task.serial) else ""
 
 
 def spec_of(task: Task) -> TaskSpec:

@@ -17,6 +17,7 @@ from coord.core.sessions.holdings import TASK
 from coord.core.sessions.state import known_session
 from coord.core.tasks.accounting import add_size, is_compact, resize, task_size, tombstone_size
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for, reserved_limits
+from coord.core.tasks.orphans import must_rest
 from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.quota import count_namespaces
 from coord.core.tasks.queues.records import Queue
@@ -38,6 +39,7 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
     tasks = sorted(tables.tasks.values(), key=lambda task: (task.since_ms, task.mod_revision))
     count_namespaces(tables)
     _mark_kept(tables)
+    _mark_at_rest(tables)
     queues = dict(tables.queues.items())  # a plain dict is several times as fast
     for task in tasks:
         queue = queues[task.queue]
@@ -107,6 +109,12 @@ def _mark_kept(tables: TaskTables) -> None:
     for serial, link in tables.family.links.items():
         if not link.is_workflow:
             tables.tasks[serial].kept = link.kept
+
+
+def _mark_at_rest(tables: TaskTables) -> None:
+    for serial in tables.family.controls.orphans.rows:
+        if (task := tables.tasks.get(serial)) is not None:
+            task.is_at_rest = task.lease is None and must_rest(tables, task)
 
 
 def _enter_all(

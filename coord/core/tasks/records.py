@@ -220,6 +220,7 @@ class Task:
     holds_key: bool = False  # it keeps its concurrency key while it is held
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
+    is_at_rest: bool = False  # as an orphan: see `coord.core.tasks.orphans`
     extended: bool = False  # beyond its retention period: see `coord.core.tasks.extensions`
     journal_size: int = 0  # a part of `size`
     journal_refs: int = 0  # the references in its journal
@@ -234,6 +235,11 @@ class Task:
     def finished(self) -> bool:
         """Whether nothing more happens to the task by itself, except that it is purged."""
         return self.state in FINISHED
+
+    @property
+    def keeps_locks(self) -> bool:
+        """Whether the task keeps its locks for its own sake."""
+        return not (self.state in FINISHED or self.is_at_rest)
 
 
 _STATES: Final = {int(state): state for state in TaskState}

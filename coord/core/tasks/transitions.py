@@ -35,6 +35,7 @@ from coord.core.tasks.cache.state import takes_turns
 from coord.core.tasks.covering import keeper_ahead, review_waiters, yield_key
 from coord.core.tasks.events import Change
 from coord.core.tasks.holding import holding_pause, mark_active
+from coord.core.tasks.orphans import come_to_rest, must_rest
 from coord.core.tasks.parking import is_kept_from_workers
 from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.records import Queue
@@ -110,10 +111,14 @@ def wait_or_ready(
 
 
 def _apply_controls(ctx: Context, tables: TaskTables, task: Task, *, had_key: bool) -> None:
-    """Suspend a task that is a pending cleanup, is paused, or waits for the cleanups of an earlier
-    run. In the last case, `ready_at_ms` is the deadline of its schedule-to-start timeout."""
+    """Suspend a task that is an orphan or a pending cleanup, is paused, or waits for the cleanups
+    of an earlier run. In the last case, `ready_at_ms` is its schedule-to-start deadline."""
     controls, starts_by_ms = tables.family.controls, 0
     controls.held.discard(task.serial)
+    if controls.orphans.rows.size and must_rest(tables, task):
+        if task.state is READY:
+            task.state, task.parked, task.ready_at_ms = SUSPENDED, True, 0
+        return
     mark_active(tables, task.serial)
     if task.state is SCHEDULED:
         review_waiters(ctx, tables, task.serial)
@@ -174,6 +179,8 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
     arm(ctx, task)
     if tables.locks.blocks.rows.size:
         resume_blocks(ctx, tables.locks, task.serial)
+        if tables.family.controls.orphans.rows.size:  # they may wait for these locks
+            tables.family.controls.review(task.serial)
     # One arrival becomes outdated and up to two go, so that no reader finds very many of them.
     drop_outdated_arrivals(tables, queue, 2)
     return token
@@ -210,10 +217,10 @@ def release_from_budgets(ctx: Context, tables: TaskTables, task: Task) -> None:
         return
     assert task.needs is not None
     keeps = keeps_key(task)
-    queue.keyed.leave(task.type, task.needs, task.serial, runs=keeps)
+    queue.keyed.leave(task.type, indexed_needs(task, task.needs), task.serial, runs=keeps)
     stop_awaiting(tables, task)
     if task.needs is not None:
-        queue.keyed.enter(task.type, task.needs, task.serial, runs=keeps)
+        queue.keyed.enter(task.type, indexed_needs(task, task.needs), task.serial, runs=keeps)
     task.mod_revision = ctx.next_revision()
     resize(tables, queue, task, task_size(task, compact=False))
 
@@ -241,10 +248,16 @@ def leave(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         if now_in is SUSPENDED:
             tables.mail.resumed(task)
         if task.needs is not None and not task.finished:
-            keeps = keeps_key(task)
-            queue.keyed.leave(task.type, task.needs, task.serial, runs=keeps)
-            if keeps:
-                admission.free_key(ctx, queue.name, queue.ready, task.needs)
+            leave_keyed(ctx, queue, task)
+
+
+def leave_keyed(ctx: Context, queue: Queue, task: Task) -> None:
+    """Undo `enter_keyed` for a scheduled or suspended task."""
+    if task.needs is not None:
+        keeps = keeps_key(task)
+        queue.keyed.leave(task.type, indexed_needs(task, task.needs), task.serial, runs=keeps)
+        if keeps:
+            admission.free_key(ctx, queue.name, queue.ready, task.needs)
 
 
 def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
@@ -342,6 +355,10 @@ def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
             _trim_arrivals(tables, queue)
     else:
         sorted_index(queue, now_in).add(task.serial)
+    if tables.family.controls.orphans.rows.size and not task.finished:
+        tables.family.controls.review(task.serial)  # its own orphans may resume
+        if must_rest(tables, task):
+            come_to_rest(ctx, tables, queue, task)
     if task.needs is not None and not task.finished:
         enter_keyed(queue, task, task.needs)
     tables.events.note(_STATE, task)
@@ -350,11 +367,18 @@ def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
 def enter_keyed(queue: Queue, task: Task, needs: Needs) -> None:
     """Note the needs of an unfinished task."""
     keeps = keeps_key(task)
-    queue.keyed.enter(task.type, needs, task.serial, runs=keeps or task.state is CLAIMED)
+    indexed = indexed_needs(task, needs) if task.is_at_rest else needs
+    queue.keyed.enter(task.type, indexed, task.serial, runs=keeps or task.state is CLAIMED)
     if keeps:
         admission.hold_key(queue.ready, needs)
     if _is_in_burst(task):
         queue.keyed.enter_burst(task.type, needs, task.options.debounce_user, task.serial)
+
+
+def indexed_needs(task: Task, needs: Needs) -> Needs:
+    """Return the needs under which `Queue.keyed` lists a task. Strategies neither count nor cancel
+    an orphan at rest."""
+    return needs._replace(concurrency_key="") if task.is_at_rest else needs
 
 
 def _is_in_burst(task: Task) -> bool:

@@ -18,7 +18,7 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.request import Event, EventKind
 from coord.core.state import State
 from coord.core.tasks.causes import error_cause, error_text
-from coord.core.tasks.holding import paused_by
+from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.records import serial_of
 from coord.core.workflows.queries.views import grace_of
 from coord.core.workflows.state.records import WorkflowEvent
@@ -128,7 +128,7 @@ class LeaseWatch:
         elif (ending := what_awaits(state, task_id, token)) is not None:
             tell(ending)
         watches, key = self._watches.get(task_id, {}), (token, namespace, tell)
-        paused = token <= state.revision and paused_by(state.task_tables, serial_of(task_id)) > 0
+        paused = token <= state.revision and stopped_by(state.task_tables, serial_of(task_id)) > 0
         if watches.get(key, paused) != paused:
             watches[key] = paused
             tell(Pause(task_id, token, paused))

@@ -214,6 +214,8 @@ class _Walk:
             return [_on_hold()]
         if "CLEANUP_FAILED" in why.reasons:
             return await self.task(why.relatives.children[0].id)  # dead cleanups are listed first
+        if "ORPHANED" in why.reasons:
+            return await self.task(task.paused_by) if task.paused_by else []
         if task.paused_by:
             resume = Remedy("Resume task", "task/resume", {"id": task.paused_by})
             href = self._url("task", id=task.paused_by)

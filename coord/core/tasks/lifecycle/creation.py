@@ -33,6 +33,7 @@ from coord.core.tasks.lifecycle.debouncing import join_burst, supersede
 from coord.core.tasks.lifecycle.ending import cancel, enter_finished, lose_hedge
 from coord.core.tasks.lifecycle.hedges import is_hedged, winner_over
 from coord.core.tasks.lifecycle.origins import SINGLE_FLIGHT, Kind, Origin, applies
+from coord.core.tasks.orphans import inherit, owner_of
 from coord.core.tasks.pinning import needs_for_pin
 from coord.core.tasks.queues.quota import drop_surplus, enter_namespace
 from coord.core.tasks.queues.records import Queue
@@ -110,8 +111,8 @@ def create_task(
             set_covers(tables, serial, origin.link.blocks)
             if ctx.spared_through or tables.spared.size:
                 spare_like(ctx, tables, serial, origin.link.parent)
-        if run := origin.cleans_up:
-            _add_cleanup(tables, serial, run)
+        if origin.cleans_up or tables.family.controls.orphans.rows.size:
+            _hold(tables, task, origin.cleans_up)
         if origin.lineage is not None:
             _inherit_release(tables, task, origin.lineage)
             needs = needs_for_pin(task, needs) if task.pin else needs
@@ -137,10 +138,14 @@ def create_task(
     return serial
 
 
-def _add_cleanup(tables: TaskTables, serial: int, run: int) -> None:
-    if not tables.family.controls.has_cleanups(run):
-        tables.family.visit_children(JobKind.AWAIT, run)
-    tables.family.controls.pending.add(serial, run)
+def _hold(tables: TaskTables, task: Task, cleans_up: int) -> None:
+    """Register a new task as the cleanup of a run, or as an orphan if its owner is one."""
+    if not cleans_up:
+        inherit(tables, task.serial, owner_of(tables, task))
+        return
+    if not tables.family.controls.has_cleanups(cleans_up):
+        tables.family.visit_children(JobKind.AWAIT, cleans_up)
+    tables.family.controls.pending.add(task.serial, cleans_up)
 
 
 def _inherit_release(tables: TaskTables, task: Task, lineage: Lineage) -> None:

@@ -10,7 +10,12 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.invariants import InvariantViolation, invariant
-from coord.core.base.levels import HEDGE_WINNER_LEVEL, IDLE_QUEUES_LEVEL, QUOTAS_LEVEL
+from coord.core.base.levels import (
+    HEDGE_WINNER_LEVEL,
+    IDLE_QUEUES_LEVEL,
+    ORPHANS_LEVEL,
+    QUOTAS_LEVEL,
+)
 from coord.core.base.request import EventKind
 from coord.core.scheduling.needs import Strategy
 from coord.core.scheduling.versions import version_in
@@ -69,7 +74,7 @@ def enter_finished(
         tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=-1)
     was_in_line = task.needs is not None and is_in_line(task)
     tables.releases.count(task, -1)
-    task.state, task.is_behind = state, False
+    task.state, task.is_behind, task.is_at_rest = state, False, False
     tables.releases.count(task, 1)
     task.wait = None
     task.mod_revision = ctx.next_revision()
@@ -127,7 +132,7 @@ def _count_end(ctx: Context, queue: Queue, task: Task) -> None:
 
 
 def _tell_family(ctx: Context, tables: TaskTables, task: Task) -> None:
-    """A task has ended. The children of a dead one continue, because it can be retried."""
+    """A task has ended. The children of a dead one are not cancelled, because it can be retried."""
     family = tables.family
     family.child_ended(task.serial, TASK_SIGNAL + task.task_id)
     if task.state is COMPLETED:
@@ -135,6 +140,8 @@ def _tell_family(ctx: Context, tables: TaskTables, task: Task) -> None:
         win_hedge(ctx, tables, task)
     elif task.state is CANCELLED:
         family.visit_children(JobKind.CANCEL, task.serial)
+    elif ctx.level >= ORPHANS_LEVEL:
+        family.visit_children(JobKind.PAUSE_AWAITED, task.serial)
 
 
 def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
@@ -184,9 +191,12 @@ def cancel_dead(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> N
 
 
 def may_abandon(tables: TaskTables, task: Task) -> bool:
-    """Return whether a task is dead with cleanups that a cancellation would trigger. A running
-    workflow decides for itself whether its node is retried."""
-    if task.state is not DEAD or not tables.family.controls.has_cleanups(task.serial):
+    """Return whether a task is dead with cleanups that a cancellation would trigger, or orphans
+    that it would end. A running workflow decides for itself whether its node is retried."""
+    controls, serial = tables.family.controls, task.serial
+    if task.state is not DEAD or not (
+        controls.has_cleanups(serial) or controls.has_orphans(serial)
+    ):
         return False
     return task.flow is None or not tables.flows.is_running(task.flow.workflow)
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.base.levels import HOLDERS_LEVEL, LIFECYCLE_LEVEL
+from coord.core.base.levels import HOLDERS_LEVEL, LIFECYCLE_LEVEL, ORPHANS_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Labels, labels_of
 from coord.core.scheduling.limits.depths import DEPTH_LABEL, INHERITED
@@ -42,13 +42,15 @@ def origin_of_child(ctx: Context, tables: TaskTables, parent: Parent) -> Origin 
     if mark := tables.events.mark_of(task):
         labels = labels_of({**dict(labels), EVENT_LABEL: mark})
     blocks = blocks_for_child(tables, task, parent)
+    link = Link(task.serial, False, parent.called, hedged, cleanup=parent.cleanup, blocks=blocks)
+    link.awaited = parent.awaited and parent.called and ctx.level >= ORPHANS_LEVEL
     return Origin(
         Kind.HEDGE if hedged else Kind.CHILD,
         labels,
         task.needs.fairness_key if inherits and task.needs is not None else "",
         version_in(task.needs),
         trace_of(tables, task),
-        Link(task.serial, False, parent.called, hedged, cleanup=parent.cleanup, blocks=blocks),
+        link,
         holders=holders_from(ctx, tables, task.serial) if task.labels else (),
         lineage=tables.releases.lineage(ctx.level, task),
     )

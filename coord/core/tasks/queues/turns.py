@@ -40,7 +40,14 @@ def blocks_key(task: Task) -> bool:
 
 def is_in_line(task: Task) -> bool:
     """Return whether a task has a turn or waits for one."""
-    return is_ordered(task) and (not task.finished or blocks_key(task))
+    is_out = task.finished or _is_out_of_line(task)
+    return is_ordered(task) and (not is_out or blocks_key(task))
+
+
+def _is_out_of_line(task: Task) -> bool:
+    """An orphan at rest stays in its line only if a dead task would."""
+    needs = task.needs
+    return task.is_at_rest and needs is not None and needs.concurrency_strategy != _BLOCKING
 
 
 def line_name(needs: Needs) -> tuple[str, int]:
@@ -57,7 +64,7 @@ def join_line(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> Non
     """Add a new or retried task, which is in no index of its queue. A retried one goes ahead of all
     newer tasks that have not started."""
     assert task.needs is not None
-    if task.serial in line_of_task(queue, task.needs):
+    if task.serial in line_of_task(queue, task.needs) or _is_out_of_line(task):
         return
     needs = task.needs._replace(line_owner=_caller_with_key(tables, task, task.needs))
     lines, name, line = queue.keyed.lines, line_name(needs), line_of_task(queue, needs)

@@ -11,6 +11,7 @@ from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.values import Value, inline_only
 from coord.core.blobs.attaching import INPUT, RESULT, pass_on
+from coord.core.tasks.orphans import inherit
 from coord.core.tasks.sparing import spare_like
 from coord.core.workflows.data import legacy
 from coord.core.workflows.data.conditions import note_doubts_of_loop
@@ -113,6 +114,8 @@ def start_child(
     start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))
     child = create_workflow(ctx, tables, stored, start)
     spare_like(ctx, tables.tasks, child.serial, workflow.serial)
+    if not does.abandon:
+        inherit(tables.tasks, child.serial, workflow.serial)
     pass_on(tables.tasks.blobs, workflow.serial, child.serial, (given, parts), INPUT)
     return child
 

@@ -106,7 +106,9 @@ def blocks_key(workflow: Workflow) -> bool:
 
 def is_in_line(workflow: Workflow) -> bool:
     """Return whether a workflow has a turn or waits for one."""
-    return workflow.turn is not None and (workflow.state not in TERMINAL or blocks_key(workflow))
+    if workflow.turn is None or workflow.turn.is_away:
+        return False
+    return workflow.state not in TERMINAL or blocks_key(workflow)
 
 
 def line_name(tables: FlowTables, workflow: Workflow) -> LineName:
@@ -146,14 +148,44 @@ def leave_line(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
         begin_turn(ctx, tables, tables.workflows.edit(serial))
 
 
+def suspend_turn(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
+    """Take an orphan at rest, which comes from `edit`, out of its line if a failure would."""
+    turn = workflow.turn
+    if turn is not None and not turn.is_away and turn.strategy != Strategy.ORDERED_BLOCKING:
+        leave_line(ctx, tables, workflow)
+        has_begun = turn.has_begun or not turn.waits
+        workflow.turn = turn._replace(waits=True, is_away=True, has_begun=has_begun)
+
+
+def resume_turn(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
+    """Undo `suspend_turn`."""
+    if workflow.turn is not None and workflow.turn.is_away:
+        workflow.turn = workflow.turn._replace(is_away=False)
+        join_line(ctx, tables, workflow)
+        if not is_queued(workflow):
+            begin_turn(ctx, tables, workflow)
+
+
+def end_turn(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
+    """Take a workflow that has just ended, and comes from `edit`, out of its line."""
+    turn = workflow.turn
+    assert turn is not None
+    workflow.turn = turn._replace(is_away=False, has_begun=False)
+    if not turn.is_away:
+        leave_line(ctx, tables, workflow)
+
+
 def begin_turn(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     """Start or continue a workflow, which comes from `edit`, that has become a holder."""
     assert workflow.turn is not None
-    workflow.turn = workflow.turn._replace(waits=False)
+    has_begun = workflow.turn.has_begun
+    workflow.turn = workflow.turn._replace(waits=False, has_begun=False)
     if workflow.state in TERMINAL:
         return
+    if has_begun:
+        tables.tasks.family.controls.review(workflow.serial)  # its tasks are still orphans
     note(ctx, tables, workflow, EventKind.ADMITTED, detail=workflow.turn.key)
-    if workflow.resumes:
+    if workflow.resumes and not has_begun:
         tables.jobs.append(Job(JobKind.CONTINUE, workflow.serial))
     tables.jobs.append(Job(JobKind.START, workflow.serial))
     if workflow.ended or workflow.open:  # an operator has decided about nodes meanwhile
@@ -162,14 +194,14 @@ def begin_turn(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
 
 def key_holder(tables: FlowTables, workflow: Workflow) -> str:
     """Return the ID of the workflow whose concurrency key a queued workflow waits for, or ""."""
-    if not is_queued(workflow):
+    if not (is_queued(workflow) and is_in_line(workflow)):
         return ""
     return tables.workflows[line_of(tables, workflow).oldest_holder()].name[1]
 
 
 def turn_text(tables: FlowTables, workflow: Workflow) -> str:
     """Return why a workflow waits for its key, or that it blocks the key; otherwise nothing."""
-    if workflow.turn is None or not (is_queued(workflow) or blocks_key(workflow)):
+    if workflow.turn is None or not (key_holder(tables, workflow) or blocks_key(workflow)):
         return ""
     key, line = f"concurrency key {workflow.turn.key!a}", line_of(tables, workflow)
     if blocks_key(workflow):

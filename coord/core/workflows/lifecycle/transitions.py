@@ -18,7 +18,7 @@ from coord.core.tasks.covering import keep_turns
 from coord.core.tasks.family import WORKFLOW_SIGNAL
 from coord.core.workflows.definitions.graph import NO_NODE, Graph
 from coord.core.workflows.definitions.model import Child
-from coord.core.workflows.lifecycle.keys import blocks_key, leave_line
+from coord.core.workflows.lifecycle.keys import blocks_key, end_turn
 from coord.core.workflows.state.history import note
 from coord.core.workflows.state.records import (
     GOES_ON,
@@ -193,9 +193,10 @@ def finish(ctx: Context, tables: FlowTables, workflow: Workflow, state: Workflow
     if state is WorkflowState.COMPLETED and not has_pending_handlers(workflow):
         tables.tasks.releases.drop_workflow(workflow.serial)
     if tables.tasks.family.controls.in_use:
+        tables.tasks.family.controls.drop_orphan(workflow.serial)
         keep_turns(ctx, tables.tasks, workflow.serial, tables.tasks.flows.turns_of(workflow.serial))
     if workflow.turn is not None and not blocks_key(workflow):
-        leave_line(ctx, tables, workflow)
+        end_turn(ctx, tables, workflow)
     arm(ctx, workflow)
     ctx.emit(WorkflowEvent.ENDED, workflow.name)
     wake_schedule(tables, workflow)

@@ -35,6 +35,7 @@ from coord.core.tasks.family import WORKFLOW_SIGNAL, Parent
 from coord.core.tasks.holding import mark_active
 from coord.core.tasks.lifecycle.inheriting import origin_of_child
 from coord.core.tasks.lifecycle.origins import Kind, Origin
+from coord.core.tasks.orphans import inherit
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.sparing import spare_like
@@ -181,6 +182,8 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
         workflow.kept = True
         spare_like(ctx, tables.tasks, workflow.serial, origin.link.parent)
         tables.tasks.family.add(workflow.serial, replace(origin.link, is_workflow=True))
+        if origin.link.called:
+            inherit(tables.tasks, workflow.serial, origin.link.parent)
         mark_active(tables.tasks, workflow.serial)
         note_start(ctx, tables.tasks, workflow.serial)
     return WorkflowStarted(name[1], False, workflow.serial)

@@ -208,13 +208,16 @@ class HandlerRun(NamedTuple):
 
 class Turn(NamedTuple):
     """The place of a workflow at its concurrency key: see `coord.core.workflows.lifecycle.keys`.
-    `owner`: the workflow around it that has the same key, or 0."""
+    `owner`: the workflow around it that has the same key, or 0. It `is_away` from its line while
+    it is an orphan at rest, and `has_begun` if it waits again for a turn that it has had."""
 
     key: str
     limit: int
     strategy: int
     owner: int = 0
     waits: bool = False
+    is_away: bool = False
+    has_begun: bool = False
 
 
 @dataclass(slots=True)

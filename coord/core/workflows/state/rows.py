@@ -246,7 +246,7 @@ def _workflow_row(w: Workflow) -> Row:
         w.began_at_level_8,
         w.undo_state,
         tuple([tuple(run) for run in w.handlers]),
-        w.turn and tuple(w.turn),
+        w.turn and w.turn[: 7 if w.turn.is_away or w.turn.has_begun else 5],
         w.fairness_key,
         w.version,
         w.stopped,

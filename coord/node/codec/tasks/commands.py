@@ -54,7 +54,7 @@ from coord.core.tasks.commands.reports import (
 )
 from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks, TaskChanged
 from coord.core.tasks.flows import CommittedAck
-from coord.core.tasks.holding import paused_by
+from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.mail import Restart
@@ -427,7 +427,7 @@ def _renewed(command: HeartbeatTasks, reply: ItemOutcomes, lookup: Lookup) -> Me
         grace = None if task is None else grace_of(lookup.state, task)
         if grace is not None:
             result.grace_ms, result.ending_reason = grace
-        if task is not None and paused_by(lookup.state.task_tables, task.serial):
+        if task is not None and stopped_by(lookup.state.task_tables, task.serial):
             result.paused = True
     message: Message = answer
     return message

@@ -24,6 +24,7 @@ from coord.core.journal.resolving import ResolveTask
 from coord.core.journal.sealing import ENTRIES_AT_ONCE, SealJournals
 from coord.core.journal.state import EntryState
 from coord.core.tasks.errors import task_not_found
+from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.lifecycle.admitting import Submitted
 from coord.core.tasks.records import serial_of
 from coord.node.codec.compressed import Compressible
@@ -95,6 +96,11 @@ def _written(command: WriteJournal, reply: JournalWritten, lookup: Lookup) -> Me
             except UnreadableValueError:  # only this item's writer gets the error, when it reads it
                 add(known=entry_message(number, entry, lookup.read, omit_outcome=True))
             room -= size if fits else 0
+    tables = lookup.state.task_tables
+    if tables.family.controls.pauses.size or tables.family.controls.orphans.rows.size:
+        for item, result in zip(command.items, message.results, strict=True):
+            if not result.HasField("error"):
+                result.paused = stopped_by(tables, serial_of(item.task_id)) > 0
     return message
 
 

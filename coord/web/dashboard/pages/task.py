@@ -77,6 +77,7 @@ async def task_page(visit: Visit) -> dict[str, object]:
         "findings": _findings(task),
         "cleanups": cleanups,
         "cancel_cleans_up": task.state == "dead" and "CLEANUP_PENDING" in reasons,
+        "has_orphans": "HAS_ORPHANS" in reasons,
         "end_ms": end_ms,
         "waited_ms": waited_ms if task.has_all_attempts else None,
         "attempts": task.attempts[-_SHOWN_ATTEMPTS:],
