@@ -41,12 +41,17 @@ class ControlChecks:
                 wrong.append(f"{task.task_id} was claimed during a pause")
             if link is not None and link.cleanup and task.serial not in self._started:
                 wrong += self._of_cleanup(state, task, link.parent, retried, is_settled)
-            elif is_settled and _is_held(task) and self._paused.isdisjoint(self._line(task.serial)):
+            elif is_settled and self._lacks_pause(task):
                 wrong.append(f"{task.task_id} is held without a pause")
             elif link is not None and link.cleanup and not _has_exited(state, link.parent):
                 wrong.append(f"t{link.parent} was retried after its cleanup")
         self._revision = state.revision
         return wrong
+
+    def _lacks_pause(self, task: Task) -> bool:
+        """`chaos.sim.orphans` judges the tasks that a dead parent has paused."""
+        is_held = _is_held(task) and not task.is_at_rest
+        return is_held and self._paused.isdisjoint(self._line(task.serial))
 
     def _follow_pauses(self, state: State, commands: Sequence[Any]) -> set[int]:
         """Update the paused runs, and return the earlier ones that this entry has not resumed."""
@@ -98,7 +103,7 @@ class ControlChecks:
             one.serial
             for one in state.tasks.values()
             if not one.finished and one is not task and run in self._line(one.serial)
-            if not self._is_dormant(one)
+            if not self._is_dormant(one) and not one.is_at_rest
         ]
         if not self._is_dormant(task):
             self._started.add(task.serial)

@@ -7,6 +7,7 @@ They judge the holders and queues of locks by the log's commands and the tasks' 
   run. It never gets it back after a holder that it would have excluded.
 - A lock and a retry wait for the worker of an interrupted attempt: see `chaos.sim.stopping`.
 - A lock waits for the children that were called in its block: see `chaos.sim.waiting`.
+- A task that is paused because its parent is dead counts as dead: see `chaos.sim.orphans`.
 - No waiter is forgotten: a suspended run is in the queues that it waits for, the head of a queue
   does not wait for a free lock, and no deadlock remains."""
 
@@ -18,6 +19,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from chaos.sim.controls import ControlChecks
+from chaos.sim.orphans import OrphanChecks
 from chaos.sim.stopping import Executed, StopChecks
 from chaos.sim.waiting import WaitChecks, descendants
 from coord.core.base.journal_blocks import LOCK_SIGNAL, number_in
@@ -94,6 +96,7 @@ class LockChecks:
         self._stops = StopChecks()
         self._waits = WaitChecks()
         self._controls = ControlChecks()
+        self._orphans = OrphanChecks()
         self._has_controls = False
 
     def check(
@@ -106,11 +109,12 @@ class LockChecks:
             return ""
         executed = [*self._executed(batch, applied)]
         commands = [request.command for request, _ in executed]
-        wrong = [*self._changes(state, commands, restores), *self._holders(state)]
+        wrong = self._orphans.check(state, commands, is_settled=not machine.has_chores)
+        wrong += [*self._changes(state, commands, restores), *self._holders(state)]
         held = {one.block: one.name[1] for one in self._grants.values() if one.block}
         told = {at: name for at, name in held.items() if _was_told(state, at)}
         wrong += self._stops.check(state, executed, held, told)
-        wrong += self._waits.check(state, commands, held, told)
+        wrong += self._waits.check(state, commands, held, told, self._orphans.resting)
         if self._has_controls:
             wrong += self._controls.check(state, commands, is_settled=not machine.has_chores)
         if not machine.has_chores and not state.ctx.restoring:
@@ -133,7 +137,8 @@ class LockChecks:
         for grant in [one for one in before.values() if one not in now.values()]:
             if grant.block is None:
                 continue
-            if not restores and grant not in self._left and not _may_end(state, grant, commands):
+            has_ended = restores or grant in self._left or grant.block[0] in self._orphans.resting
+            if not has_ended and not _may_end(state, grant, commands):
                 yield f"block {grant.block} lost lock {grant.name[1]} before its end"
             if _was_told(state, grant.block):
                 self._lost.add(grant)
@@ -170,7 +175,7 @@ class LockChecks:
             has_called = state.lock_tables.blocks.rows[grant.block].waits
             if has_called and _has_work_below(state, grant.block[0]):
                 continue
-            if grant in self._left or state.tasks[grant.block[0]].finished:
+            if grant in self._left or not state.tasks[grant.block[0]].keeps_locks:
                 yield f"block {grant.block} holds lock {grant.name[1]} after the end of its task"
 
 
@@ -178,7 +183,7 @@ def _has_work_below(state: State, serial: int) -> bool:
     stopping = state.lock_tables.blocks.stopping
     if serial not in state.tasks and stopping.size:  # its descendants may have been purged too
         return True
-    return any(not one.finished or one.serial in stopping for one in descendants(state, serial))
+    return any(one.keeps_locks or one.serial in stopping for one in descendants(state, serial))
 
 
 def _held(state: State) -> list[Lock]:
@@ -246,6 +251,8 @@ def _forgotten(state: State, left: set[_Grant]) -> Iterator[str]:
     waits: dict[int, list[set[int]]] = {}
     for task in state.tasks.values():
         if task.state is not SUSPENDED or task.wait is None or task.wait.ends_at_ms:
+            continue
+        if task.is_at_rest or task.parked:  # it returns to its queues at its next claim
             continue
         waits[task.serial] = []
         for signal in task.wait.names:

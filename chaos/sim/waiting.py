@@ -34,9 +34,13 @@ class WaitChecks:
         self._ended_ms: dict[int, int] = {}  # of the finished runs that have a key
         self._revision = 0
 
-    def check(self, state: State, commands: Sequence[Any], held: _Locks, told: _Locks) -> list[str]:
-        """Return what is wrong after an entry. `told` are the `held` locks that tasks know of."""
+    def check(
+        self, state: State, commands: Sequence[Any], held: _Locks, told: _Locks, resting: set[int]
+    ) -> list[str]:
+        """Return what is wrong after an entry. `told` are the `held` locks that tasks know of.
+        No lock waits for the children that are `resting` because their parent is dead."""
         calls = [*self._calls, *self._new_calls(state, commands)]
+        calls = [one for one in calls if one.child not in resting]
         self._calls = [one for one in calls if _is_awaited(state, commands, one)]
         holders = {(at[0], name) for at, name in held.items()}
         wrong = [

@@ -16,6 +16,8 @@ BUGS = [
     ("started before", "coord.core.tasks.transitions.mark_active"),
     ("passed on before child", "coord.core.locks.of_runs._begin_wait"),
     ("got its key before", "coord.core.tasks.covering.keep_turns"),
+    ("although its parent is dead", "coord.core.children.orphans._pause"),
+    ("although its parent is not dead", "coord.core.children.controls.review_orphans"),
     ("has not started", f"{CONTROLS}.exit"),
     (
         "retried after its cleanup|started before",

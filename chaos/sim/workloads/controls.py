@@ -20,6 +20,7 @@ class ControlMoves(LockMoves):
         rng, controls = self._rng, state.task_tables.family.controls
         tasks = [one for one in state.tasks.values() if one.queue[1] == QUEUE]
         dead = [one for one in tasks if one.state is DEAD and controls.has_cleanups(one.serial)]
+        parents = [one for one in tasks if one.state is DEAD and controls.has_orphans(one.serial)]
         if controls.pauses.size and rng.random() < 0.05:
             run = rng.choice([*controls.pauses])
             children = None if run in state.tasks else state.task_tables.family.children.get(run)
@@ -27,6 +28,11 @@ class ControlMoves(LockMoves):
             return TaskKind.PAUSE_TASK, pb.PauseTaskRequest(task_id=paused, resume=True)
         if dead and rng.random() < 0.05:
             return TaskKind.CANCEL_TASK, pb.CancelTaskRequest(task_id=rng.choice(dead).task_id)
+        if parents and rng.random() < 0.05:
+            parent = rng.choice(parents).task_id
+            if rng.random() < 0.7:
+                return TaskKind.RETRY_TASK, pb.RetryTaskRequest(task_id=parent)
+            return TaskKind.CANCEL_TASK, pb.CancelTaskRequest(task_id=parent)
         if tasks and not self.drains and rng.random() < 0.05:
             return TaskKind.PAUSE_TASK, pb.PauseTaskRequest(task_id=rng.choice(tasks[-12:]).task_id)
         kind, request = super().choose(state, session_id)

@@ -1257,7 +1257,8 @@ export type TaskInfo = Message<"coord.v1.TaskInfo"> & {
   stopError: string;
 
   /**
-   * The task itself if it is paused, or else its nearest paused ancestor; empty = none.
+   * The task itself if it is paused, or else its nearest paused ancestor, or else the caller whose
+   * death has paused it (see Parent.awaited); empty = none.
    *
    * @generated from field: string paused_by = 620;
    */

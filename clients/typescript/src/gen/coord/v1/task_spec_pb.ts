@@ -61,7 +61,8 @@ export type Parent = Message<"coord.v1.Parent"> & {
 
   /**
    * With `called`: the parent waits for the children, as in ctx.call. The locks that wait for the
-   * parent then wait for them too.
+   * parent then wait for them too. If the parent dies, they and their called descendants pause
+   * until it is retried, and are cancelled when it is cancelled or purged.
    *
    * @generated from field: bool awaited = 6;
    */
