@@ -911,8 +911,8 @@ class TaskContext(BaseContext):
         `await` in a sync handler.
 
         The child is created once, even if the handler restarts. This task suspends while it waits,
-        as in `wait`, and cancelling it cancels the child. Raises TaskFailedError or
-        WorkflowFailedError if the child finishes without a result.
+        as in `wait`. Cancelling it cancels the child, and while it is dead, the child is paused.
+        Raises TaskFailedError or WorkflowFailedError if the child finishes without a result.
 
         For a task of another program, in any language, pass `TaskSpec(QUEUE, type=NAME)` and either
         one argument or keyword arguments. The result is then plain JSON.

@@ -325,7 +325,8 @@ class Task:
     stop_error: str = ""
     """Set if a worker has given up waiting for interrupted work, which may have outlived a lock."""
     paused_by: str = ""
-    """The task itself if it is paused, or else its nearest paused ancestor, if any."""
+    """The task itself if it is paused, or else its nearest paused ancestor, or else the caller
+    whose death has paused it, if any."""
     return_cause: str = ""
     """The code for why the task is parked or was returned, such as "LOST_LOCK"."""
     error_cause: str = ""

@@ -217,7 +217,7 @@ async def cancel(
     task_id: TaskId,
     reason: Annotated[str, reason_option("Reason to record with the task.")] = "",
 ) -> None:
-    """Cancel an unfinished task, or a dead one that has pending cleanups."""
+    """Cancel an unfinished task, or a dead one that has pending cleanups or paused children."""
     async with cli.client() as client:
         state = await client.tasks.cancel(task_id, reason=reason)
     report_state(cli, task_id, str(state))

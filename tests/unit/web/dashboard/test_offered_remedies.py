@@ -169,6 +169,32 @@ async def test_a_failed_run_names_its_error_and_offers_a_retry_until_its_cleanup
         assert "Retry" not in (await d.get("task", id=task, step=1)).text
 
 
+async def test_a_paused_child_leads_to_its_dead_parent_which_can_end_it():
+    agent = Agent()
+
+    @agent.task()
+    async def hotel(ctx: Context) -> None:
+        await ctx.wait("go")
+
+    @agent.task(total_timeout_ms=1_000)
+    async def trip(ctx: Context) -> None:
+        await ctx.call(hotel)
+
+    async with dashboard() as d:
+        tasks = d.cluster.client.tasks
+        d.cluster.work(agent)
+        parent = (await start(d, trip)).task_id
+        await d.cluster.advance(5)
+        [child] = [one.task_id for one in await tasks.list() if one.task_id != parent]
+        page = await d.get("task", id=child)
+        for said in page.text, await coord(d, f"explain {child}"):
+            assert f"paused because its caller {parent} is dead" in said
+        assert "Retry" in decisions(page)
+        assert "Resume" not in decisions(page)
+        await d.press(await d.get("task", id=parent), "Cancel with its children")
+        assert (await tasks.get(child)).state.name == "CANCELLED"
+
+
 async def test_the_copy_that_lost_a_hedge_offers_no_retry():
     agent, delays = Agent(), [0, 100]
 
