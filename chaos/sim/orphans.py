@@ -8,6 +8,7 @@ from typing import Any
 
 from coord.core.state import State
 from coord.core.tasks.commands.submit import RetryTask
+from coord.core.tasks.covering import key_of
 from coord.core.tasks.family import Link
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import DEAD, READY
@@ -58,5 +59,6 @@ class OrphanChecks:
                     yield f"{task.task_id} is not paused although its parent is dead"
         elif task.is_at_rest:
             under_lock = any(family.links[one].blocks for one in family.children[link.parent])
-            if parent is None or parent.finished or not under_lock:
+            awaits_key = parent is not None and key_of(parent) and parent.lease is None
+            if parent is None or parent.finished or not (under_lock or awaits_key):
                 yield f"{task.task_id} is paused although its parent is not dead"

@@ -15,7 +15,7 @@ from coord.core.base.request import EventKind
 from coord.core.children.state import ChildTables
 from coord.core.locks.of_runs import held_by_block
 from coord.core.tasks.causes import Cause, note_cause
-from coord.core.tasks.covering import set_covers
+from coord.core.tasks.covering import key_of, set_covers
 from coord.core.tasks.family import FamilyJob, JobKind, Link
 from coord.core.tasks.holding import mark_active
 from coord.core.tasks.lifecycle.ending import cancel
@@ -157,17 +157,18 @@ def _next_obstacle(tables: ChildTables, serial: int) -> int:
     caller = tasks.tasks.get(owner)
     if caller is None or caller.finished:
         return owner if caller is not None and caller.state is DEAD and link.awaited else 0
-    return owner if _lacks_lock(tasks, caller, link) else 0
+    return owner if _lacks_exclusion(tasks, caller, link) else 0
 
 
-def _lacks_lock(tables: TaskTables, caller: Task, link: Link) -> bool:
-    """Return whether a caller may have yet to regain a lock under which it has called a child. One
-    that waits for anything else has replayed its handler, so it has left or renewed that block."""
-    rows, wait = tables.locks.blocks.rows, None if caller.parked else caller.wait
-    is_waiting = caller.state is SUSPENDED and wait is not None
-    if is_waiting and wait and not any(name.startswith(LOCK_SIGNAL) for name in wait.names):
+def _lacks_exclusion(tables: TaskTables, caller: Task, link: Link) -> bool:
+    """Return whether a caller may have yet to regain its key, or a lock under which it has called a
+    child. One that waits for anything but a lock has been claimed, and has replayed its handler."""
+    wait = caller.wait if caller.state is SUSPENDED and not caller.parked else None
+    if wait is not None and not any(name.startswith(LOCK_SIGNAL) for name in wait.names):
         return False
-    own = [at for at in link.blocks if at[0] == caller.serial]
+    if key_of(caller) is not None and caller.lease is None:
+        return True
+    rows, own = tables.locks.blocks.rows, [at for at in link.blocks if at[0] == caller.serial]
     return not all(at in rows and held_by_block(tables.locks, at, rows[at]) for at in own)
 
 
@@ -186,7 +187,8 @@ def _resume(ctx: Context, tables: ChildTables, serial: int) -> None:
 
 
 def _end_rest(ctx: Context, tables: TaskTables, task: Task) -> None:
-    """A task regains its key as a retried one does, and its locks at its next claim."""
+    """A task regains its key and its locks as a retried one does, at its next claim. If it waits
+    for a lock or has children, that claim cannot wait."""
     queue, was_in_line = tables.queues.edit(task.queue), is_in_line(task)
     leave_keyed(ctx, queue, task)
     task.is_at_rest = False
@@ -194,7 +196,8 @@ def _end_rest(ctx: Context, tables: TaskTables, task: Task) -> None:
         join_line(ctx, tables, queue, task)
     if task.needs is not None:
         enter_keyed(queue, task, task.needs)
+    covers_children = key_of(task) is not None and task.serial in tables.family.children
     if task.parked:
         requeue(ctx, tables, queue, task, 0)
-    elif task.state is SUSPENDED and tables.locks.blocks.count(task.serial):
+    elif task.state is SUSPENDED and (covers_children or tables.locks.blocks.count(task.serial)):
         wake(ctx, tables, task, Wakeup.MESSAGE)  # as by a message that is gone: the wait continues

@@ -43,7 +43,7 @@ def orphan_text(tables: TaskTables, serial: int, ending: str = "") -> str:
     if caller is None:
         return "it is paused until a workflow around it has its concurrency key again"
     if not caller.finished:
-        return f"it is paused until its caller {name} has its lock again{ending}"
+        return f"it is paused until its caller {name} has its lock or key again{ending}"
     return (
         f"it is paused because its caller {name} is dead{ending}: it continues when {name} is"
         f" retried, and is cancelled when {name} is cancelled or purged"

@@ -179,8 +179,8 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
     arm(ctx, task)
     if tables.locks.blocks.rows.size:
         resume_blocks(ctx, tables.locks, task.serial)
-        if tables.family.controls.orphans.rows.size:  # they may wait for these locks
-            tables.family.controls.review(task.serial)
+    if tables.family.controls.orphans.rows.size:  # its own may wait for its key and locks
+        tables.family.controls.review(task.serial)
     # One arrival becomes outdated and up to two go, so that no reader finds very many of them.
     drop_outdated_arrivals(tables, queue, 2)
     return token

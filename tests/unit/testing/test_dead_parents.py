@@ -205,6 +205,35 @@ async def test_a_paused_child_has_no_concurrency_key(strategy):
         )
 
 
+@pytest.mark.parametrize("depth", [0, 1])
+async def test_a_child_does_not_resume_before_its_caller_has_its_key_again(depth):
+    agent, log = Agent(queue="q"), []
+
+    @agent.task()
+    async def deposit(ctx: Context, name: str) -> None:
+        await ctx.sleep(minutes(2))
+        log.append(name)
+
+    @agent.task(concurrency=Concurrency(key=key("account"), limit=1, strategy="ordered"))
+    async def transfer(ctx: Context, account: str, name: str) -> None:
+        await ctx.call(deposit, name)
+
+    @agent.task()
+    async def batch(ctx: Context, account: str, name: str) -> None:
+        await ctx.call(transfer, account, name)
+
+    async with checked_cluster() as cluster:
+        cluster.work(agent)
+        root = (transfer, batch)[depth].options(total_timeout_ms=minutes(1))
+        handle = await root.submit("a", "first")
+        await cluster.advance(minutes=5)
+        await transfer.submit("a", "second")
+        await cluster.advance(90)
+        await cluster.client.tasks.retry(handle.task_id)
+        await cluster.advance(40)
+        assert (await handle.status(), log) == (TaskState.COMPLETED, ["second", "first"])
+
+
 async def test_a_paused_child_blocks_a_key_that_a_dead_task_would_block():
     app = application(
         concurrency=Concurrency(key=key("city"), limit=1, strategy="ordered_blocking")
@@ -276,7 +305,7 @@ async def test_a_child_does_not_continue_under_a_lock_that_was_lost(target, shap
         if target == "under a lock":
             (child,) = await hotels(cluster)
             why = await cluster.client.tasks.explain(child.task_id)
-            assert f"until its caller {handle.task_id} has its lock again" in why.summary
+            assert f"until its caller {handle.task_id} has its lock or key again" in why.summary
 
 
 async def test_no_cleanup_starts_until_the_parent_ends():
