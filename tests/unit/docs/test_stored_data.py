@@ -43,6 +43,7 @@ EXPIRING = {
     "they go with their task": """
         journal sealed_journals children inherited_labels retried_parents purged_children
         paused_runs held_tasks pending_cleanups active_descendants exited_runs covered_work
+        orphans finishing_orphans
         cache_candidates lock_blocks lock_latest board_watches owned_blobs owned_prefixes
         event_notices mailbox_failures type_waits spared_runs""",
     "they go with their workflow": """
