@@ -80,24 +80,25 @@ describe("pause", { concurrency: true }, () => {
   it("stops a called child after its running step while its parent is dead", async () => {
     const [seen, begun, death] = [[], Promise.withResolvers(), Promise.withResolvers()];
     let signal;
+    const undo = script((ctx) => seen.push(ctx.exitState));
     const hotel = script(async (ctx) => {
-      signal = ctx.signal;
+      signal = ctx.abortSignal;
+      await ctx.onExit("undo", scripted, undo);
       await ctx.step("search", () => (seen.push("search"), begun.resolve(), death.promise));
       await ctx.once("book", () => seen.push("book"));
     });
     const flight = async () => {
       await begun.promise;
-      if (!seen.includes("retry")) throw new PermanentError("sold out");
+      throw new PermanentError("sold out");
     };
     const run = await start((ctx) => Promise.all([ctx.call("hotel", scripted, hotel), ctx.step("flight", flight)]));
     await assert.rejects(run.result(), { name: "TaskFailedError" });
     death.resolve();
     await aborted(signal);
     assert.deepEqual([signal.reason.message, seen], ["the task is suspended", ["search"]]);
-    seen.push("retry");
-    await run.retry();
-    await run.result();
-    assert.deepEqual(seen, ["search", "retry", "book"]);
+    await run.cancel();
+    await until(() => seen.length > 1);
+    assert.deepEqual(seen, ["search", "cancelled"]);
   });
 
   for (const kind of ["step", "once"]) {
