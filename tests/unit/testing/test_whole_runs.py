@@ -28,6 +28,13 @@ async def work(ctx: Context, text: str, seconds: int) -> None:
 
 
 @agent.task()
+async def busy(text: str, seconds: int) -> None:
+    """It makes no durable call, so it continues even if its parent dies."""
+    await asyncio.sleep(seconds)
+    await note(text)
+
+
+@agent.task()
 async def fail(ctx: Context) -> None:
     await ctx.sleep(1_000)
     raise PermanentError("no capacity")
@@ -57,8 +64,10 @@ async def child(ctx: Context, kind: str) -> None:
     elif kind.startswith("asks"):
         await ctx.sleep(20_000 if "late" in kind else 1)
         await ctx.call(holder, "child")
+    elif kind in ("runs", "stuck"):
+        await ctx.call(busy, "child", 900 if kind == "stuck" else 60)
     else:
-        await ctx.call(work, "child", 900 if kind == "stuck" else 60)
+        await ctx.call(work, "child", 60)
 
 
 @agent.task()
@@ -89,7 +98,7 @@ async def branches(ctx: Context) -> None:
 @agent.task(total_timeout_ms=40_000)
 def plain(ctx: TaskContext, starts: bool = False) -> None:
     with ctx.lock("a"):
-        (ctx.start if starts else ctx.call)(work, "child", 60)
+        (ctx.start if starts else ctx.call)(busy, "child", 60)
 
 
 @agent.task()
@@ -168,10 +177,12 @@ WAITS, PASSES = ["child", "next"], ["next", "child"]
 @pytest.mark.parametrize(
     ("task", "arguments", "order"),
     [
-        *[(parent, [kind], WAITS) for kind in ("works", "dies", "workflow", "cleans", "asks")],
-        *[(parent, [kind], PASSES) for kind in ("starts", "asks late")],
-        (parent, ["cleans late"], ["next"]),
-        (parent, ["works", "returns"], WAITS),
+        *[(parent, [kind], WAITS) for kind in ("runs", "cleans")],
+        (parent, ["starts"], PASSES),
+        *[(parent, [kind], ["next"]) for kind in ("works", "workflow", "cleans late")],
+        *[(parent, [kind, "returns"], WAITS) for kind in ("works", "workflow", "asks")],
+        (parent, ["asks late", "returns"], PASSES),
+        (parent, ["dies", "returns"], ["next"]),
         *[(parent, ["works", then], ["parent", *WAITS]) for then in ("writes", "reads")],
         (branches, [], ["parent", *WAITS, "outside"]),
         (plain, [False], WAITS),
