@@ -41,7 +41,7 @@ from coord.core.sessions.liveness import is_open
 from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
-from coord.core.tasks.holding import paused_by
+from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.parking import parked_reason, return_cause
 from coord.core.tasks.queues.exclusion import holders_ahead
 from coord.core.tasks.queues.records import Queue
@@ -166,7 +166,8 @@ def _turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
 
 
 def _state_of(state: State, holder: Task) -> str:
-    if holder.lease is None and not holder.finished and paused_by(state.task_tables, holder.serial):
+    is_idle = holder.lease is None and not holder.finished
+    if is_idle and stopped_by(state.task_tables, holder.serial):
         return "paused"
     return "parked" if parked_reason(holder) else holder.state.name.lower()
 

@@ -21,7 +21,7 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.locks.of_runs import resume_blocks
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import Holder, pins_of, tenants_of
-from coord.core.scheduling.backlog import NO_GATES
+from coord.core.scheduling.backlog import NO_GATES, Gate
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import look_for
 from coord.core.scheduling.needs import Needs, with_costs, with_rejections
@@ -35,6 +35,7 @@ from coord.core.tasks.cache.state import takes_turns
 from coord.core.tasks.covering import keeper_ahead, review_waiters, yield_key
 from coord.core.tasks.events import Change
 from coord.core.tasks.holding import holding_pause, mark_active
+from coord.core.tasks.orphans import come_to_rest, must_rest
 from coord.core.tasks.parking import is_kept_from_workers
 from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.exclusion import choose_gate, take_key
@@ -111,10 +112,14 @@ def wait_or_ready(
 
 
 def _apply_controls(ctx: Context, tables: TaskTables, task: Task, *, had_key: bool) -> None:
-    """Suspend a task that is a pending cleanup, is paused, or waits for the cleanups of an earlier
-    run. In the last case, `ready_at_ms` is the deadline of its schedule-to-start timeout."""
+    """Suspend a task that is an orphan or a pending cleanup, is paused, or waits for the cleanups
+    of an earlier run. In the last case, `ready_at_ms` is its schedule-to-start deadline."""
     controls, starts_by_ms = tables.family.controls, 0
     controls.held.discard(task.serial)
+    if controls.orphans.rows.size and must_rest(tables, task):
+        if task.state is READY:
+            task.state, task.parked, task.ready_at_ms = SUSPENDED, True, 0
+        return
     mark_active(tables, task.serial)
     if task.state is SCHEDULED:
         review_waiters(ctx, tables, task.serial)
@@ -177,6 +182,8 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
     arm(ctx, task)
     if tables.locks.blocks.rows.size:
         resume_blocks(ctx, tables.locks, task.serial)
+    if tables.family.controls.orphans.rows.size:  # its own may wait for its key and locks
+        tables.family.controls.review(task.serial)
     # One arrival becomes outdated and up to two go, so that no reader finds very many of them.
     drop_outdated_arrivals(tables, queue, 2)
     return token
@@ -213,10 +220,10 @@ def release_from_budgets(ctx: Context, tables: TaskTables, task: Task) -> None:
         return
     assert task.needs is not None
     keeps = keeps_key(task)
-    queue.keyed.leave(task.type, task.needs, task.serial, runs=keeps)
+    queue.keyed.leave(task.type, indexed_needs(task, task.needs), task.serial, runs=keeps)
     stop_awaiting(tables, task)
     if task.needs is not None:
-        queue.keyed.enter(task.type, task.needs, task.serial, runs=keeps)
+        queue.keyed.enter(task.type, indexed_needs(task, task.needs), task.serial, runs=keeps)
     task.mod_revision = ctx.next_revision()
     resize(tables, queue, task, task_size(task, compact=False))
 
@@ -244,10 +251,16 @@ def leave(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         if now_in is SUSPENDED:
             tables.mail.resumed(task)
         if task.needs is not None and not task.finished:
-            keeps = keeps_key(task)
-            queue.keyed.leave(task.type, task.needs, task.serial, runs=keeps)
-            if keeps:
-                admission.free_key(ctx, queue.name, queue.ready, task.needs)
+            leave_keyed(ctx, queue, task)
+
+
+def leave_keyed(ctx: Context, queue: Queue, task: Task) -> None:
+    """Undo `enter_keyed` for a scheduled or suspended task."""
+    if task.needs is not None:
+        keeps = keeps_key(task)
+        queue.keyed.leave(task.type, indexed_needs(task, task.needs), task.serial, runs=keeps)
+        if keeps:
+            admission.free_key(ctx, queue.name, queue.ready, task.needs)
 
 
 def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
@@ -320,23 +333,29 @@ def _end_uses(
         admission.end_use(ctx, tables.scheduling, at, key, use.cost, use.since, ending)
 
 
+def _prepare_needs(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> tuple[Gate, ...]:
+    """Prepare the backlog for a task with needs that becomes ready, and return its gates."""
+    if task.needs is not None and task.needs.exclusive:
+        choose_gate(ctx, tables, task)
+    needs = task.needs
+    assert needs is not None
+    if ctx.level >= EMPTY_LANE_LEVEL:
+        queue.ready.drop_empty_lane()
+    if needs.fairness_key:
+        tenants_of(tables.scheduling, queue.name, queue.ready)
+    if needs.affinity_key and not needs.affinity_over:
+        pins = pins_of(tables.scheduling, queue.name, queue.ready)
+        task.needs = tables.share_needs(pins.pin(task.type, needs))
+    gates = gates_for(tables.scheduling, task)
+    look_for(ctx, tables.scheduling, gates)
+    return gates
+
+
 def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """Add a task to the index of its present state."""
     now_in = task.state
     if now_in is READY:
-        if task.needs is not None and task.needs.exclusive:
-            choose_gate(ctx, tables, task)
-        needs, gates = task.needs, NO_GATES
-        if needs is not None:
-            if ctx.level >= EMPTY_LANE_LEVEL:
-                queue.ready.drop_empty_lane()
-            if needs.fairness_key:
-                tenants_of(tables.scheduling, queue.name, queue.ready)
-            if needs.affinity_key and not needs.affinity_over:
-                pins = pins_of(tables.scheduling, queue.name, queue.ready)
-                task.needs = tables.share_needs(pins.pin(task.type, needs))
-            gates = gates_for(tables.scheduling, task)
-            look_for(ctx, tables.scheduling, gates)
+        gates = NO_GATES if task.needs is None else _prepare_needs(ctx, tables, queue, task)
         if queue.plain:
             queue.ready.add(task.type, task.needs, rank_key(task.serial, task.priority), gates)
             queue.ready_uneven += task.priority != 0
@@ -347,6 +366,10 @@ def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
             _trim_arrivals(tables, queue)
     else:
         sorted_index(queue, now_in).add(task.serial)
+    if tables.family.controls.orphans.rows.size and not task.finished:
+        tables.family.controls.review(task.serial)  # its own orphans may resume
+        if must_rest(tables, task):
+            come_to_rest(ctx, tables, queue, task)
     if task.needs is not None and not task.finished:
         enter_keyed(queue, task, task.needs)
     tables.events.note(_STATE, task)
@@ -355,11 +378,18 @@ def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
 def enter_keyed(queue: Queue, task: Task, needs: Needs) -> None:
     """Note the needs of an unfinished task."""
     keeps = keeps_key(task)
-    queue.keyed.enter(task.type, needs, task.serial, runs=keeps or task.state is CLAIMED)
+    indexed = indexed_needs(task, needs) if task.is_at_rest else needs
+    queue.keyed.enter(task.type, indexed, task.serial, runs=keeps or task.state is CLAIMED)
     if keeps:
         admission.hold_key(queue.ready, needs)
     if _is_in_burst(task):
         queue.keyed.enter_burst(task.type, needs, task.options.debounce_user, task.serial)
+
+
+def indexed_needs(task: Task, needs: Needs) -> Needs:
+    """Return the needs under which `Queue.keyed` lists a task. Strategies neither count nor cancel
+    an orphan at rest."""
+    return needs._replace(concurrency_key="") if task.is_at_rest else needs
 
 
 def _is_in_burst(task: Task) -> bool:

@@ -87,6 +87,8 @@ export const EdgeSchema: GenMessage<Edge> = /*@__PURE__*/
 
 /**
  * A comparison of a fact, or a combination of conditions. At most 32 in total, nested 4 deep.
+ * Its node fails if a fact has another type, or if a successful node lacks a fact whose presence
+ * the condition does not test.
  *
  * @generated from message coord.v1.Condition
  */
@@ -201,7 +203,8 @@ export const TaskNodeSchema: GenMessage<TaskNode> = /*@__PURE__*/
 
 /**
  * Waits for a human decision. Its facts are `approved` (flag) and `decided_by` (text), and its
- * result is the answer.
+ * result is the answer. It also succeeds after a rejection, so a definition is refused if a node
+ * follows it without depending on `approved`.
  *
  * @generated from message coord.v1.ApprovalNode
  */
