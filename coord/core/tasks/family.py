@@ -8,7 +8,7 @@ follows from an end is stored as a job, which `coord.core.children` carries out.
 
 from __future__ import annotations
 
-from enum import IntEnum
+from enum import IntEnum, unique
 from typing import Final
 
 from coord.common.records import NamedTuple, dataclass
@@ -56,14 +56,15 @@ class Link:
     awaited: bool = False  # it pauses while its parent is dead: see `coord.core.tasks.orphans`
 
 
+@unique
 class JobKind(IntEnum):
     """The numbers are stored."""
 
     SIGNAL = 1  # tell the parent that a child has ended
     CANCEL = 2  # cancel the called children
-    PAUSE_AWAITED = 10  # make orphans of the awaited children of a dead task
-    PAUSE_CALLED = 11  # of the called children of an orphan
-    PAUSE_NODES = 12  # of the tasks and workflows in a workflow that is an orphan
+    PAUSE_AWAITED = 20  # make orphans of the awaited children of a dead task
+    PAUSE_CALLED = 21  # of the called children of an orphan
+    PAUSE_NODES = 22  # of the tasks and workflows in a workflow that is an orphan
     RELEASE = 3  # stop keeping the children
     AWAIT = 4  # make a first cleanup wait for the descendants that already exist
     ABANDON = 5  # trigger the cleanups of dead descendants
