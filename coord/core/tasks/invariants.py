@@ -240,7 +240,7 @@ def _check_holders(state: State, queue: Queue, own: list[Task]) -> None:
     holders: dict[str, tuple[int, ...]] = {}
     for task in sorted(filter(is_holder, own), key=lambda one: one.serial):
         assert task.needs is not None
-        invariant(not task.finished, "a finished task holds no exclusive key", task.serial)
+        invariant(task.keeps_locks, "a finished or resting task holds no key", task.serial)
         key = task.needs.concurrency_key
         holders[key] = (*holders.get(key, ()), task.serial)
     indexed = {
