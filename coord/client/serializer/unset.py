@@ -10,6 +10,7 @@ import functools
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from contextvars import ContextVar
 from types import NoneType
 from typing import Any, Final
 
@@ -18,8 +19,10 @@ import pydantic_core
 
 from coord.client.serializer.plain import is_record
 from coord.client.serializer.records import field_value
-from coord.client.spared import in_spared_run
 from coord.common.json_hints import UNSET, has_unset, hints_to_keys, keys_to_hints
+
+ignores_unset: ContextVar[bool] = ContextVar("ignores_unset", default=False)
+"""Makes every stored field arrive as set, for a run that has already read its values that way."""
 
 _LEAVES: Final = frozenset({str, int, float, bool, NoneType})
 
@@ -50,7 +53,7 @@ def with_unset(value: object, data: bytes) -> bytes:
 
 def restore_unset(value: object, data: bytes) -> None:
     """Unset the fields of a value that have a hint in the JSON from which it was read."""
-    if not has_unset(data) or in_spared_run.get():  # which has read every field as set
+    if not has_unset(data) or ignores_unset.get():
         return
     parsed = pydantic_core.from_json(hints_to_keys(data))
     for model, name, holder, key in _places(value, parsed):

@@ -253,6 +253,22 @@ async def test_a_fact_whose_presence_is_tested_may_be_missing(
     assert str((await handle.info()).node("pay").state) == state
 
 
+@pytest.mark.parametrize("edge", ["done", "failed"])
+async def test_an_unusable_fact_does_not_turn_a_rejection_into_a_handled_failure(cluster, edge):
+    def flow() -> None:
+        amount, boss = report.node({"amount": "900"}).facts["amount"], approve("boss")
+        reserve = play.node([{}]).when(boss.approved & (amount > 3))
+        pay.node().after(getattr(reserve, edge))
+
+    cluster.work(agent)
+    handle = await flow_of(flow).start()
+    await cluster.settle()
+    await cluster.client.workflows.decide(handle.workflow_id, "boss", approve=False)
+    with pytest.raises(WorkflowFailedError, match=r"the fact report\.amount"):
+        await handle.result()
+    assert not (await handle.info()).node("pay").task_ids
+
+
 @pytest.mark.parametrize("is_child", [False, True])
 @pytest.mark.parametrize(
     ("rounds", "until", "outcome"),

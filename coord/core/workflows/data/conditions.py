@@ -6,7 +6,7 @@ the condition is evaluated anyway, and only the history and `explain` report the
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from coord.common.records import NamedTuple
@@ -21,6 +21,7 @@ from coord.core.workflows.definitions.model import (
     Combine,
     Comparison,
     Condition,
+    Edge,
     FactValue,
     Loop,
     facts_in,
@@ -180,6 +181,19 @@ def check_condition(
     doubts = _doubts_in(tables, workflow, place, condition)
     _note(ctx, tables, workflow, place, doubts)
     return _failure(ctx, tables, workflow, condition, doubts)
+
+
+def undecided_source(
+    tables: FlowTables, workflow: Workflow, edges: Iterable[Edge]
+) -> Reason | None:
+    """Return the failure of a source whose own condition had an unusable fact. That condition may
+    also have required an approval, so no edge may treat this as the failure of its work."""
+    places = tables.graph(workflow).places
+    for edge in edges:
+        source = tables.nodes.get((workflow.serial, places[edge.node]))
+        if source is not None and source.why[0] in UNUSABLE_FACT and not source.iteration:
+            return source.why
+    return None
 
 
 def check_loop(

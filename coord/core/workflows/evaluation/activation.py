@@ -11,7 +11,12 @@ from coord.core.base.values import Value
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.data.computed import read_by_options, task_of_node, values_of_node
-from coord.core.workflows.data.conditions import check_condition, condition_holds, map_facts
+from coord.core.workflows.data.conditions import (
+    check_condition,
+    condition_holds,
+    map_facts,
+    undecided_source,
+)
 from coord.core.workflows.data.declared import (
     declaration_of,
     declared_task,
@@ -22,7 +27,15 @@ from coord.core.workflows.data.lost_results import lost_list
 from coord.core.workflows.data.reading import are_at_hand, wait_for_values
 from coord.core.workflows.data.results import ItemRow, item_counts, rows_between
 from coord.core.workflows.definitions.graph import NO_NODE, is_partial, needed_of
-from coord.core.workflows.definitions.model import SLEEP, Approval, Child, Node, Wait, options_of
+from coord.core.workflows.definitions.model import (
+    SLEEP,
+    Approval,
+    Child,
+    EdgeKind,
+    Node,
+    Wait,
+    options_of,
+)
 from coord.core.workflows.errors import reason_of
 from coord.core.workflows.evaluation.children import read_by_start, start_child
 from coord.core.workflows.evaluation.commits import drop_items
@@ -109,6 +122,10 @@ def open_node(
     if unended_needs(tables, workflow, place) or (workflow.turn and is_queued(workflow)):
         return
     if spec.map is None and _waits_to_begin(ctx, tables, workflow, place, node, JobKind.OPEN):
+        return
+    handled = [edge for edge in spec.after if edge.on != EdgeKind.SUCCESS]
+    if handled and (failure := undecided_source(tables, workflow, handled)):
+        end_node(ctx, tables, workflow, place, NodeState.FAILED, failure)
         return
     if spec.when is not None and not gathered:
         if failure := check_condition(ctx, tables, workflow, place, spec.when):
