@@ -30,6 +30,7 @@ from coord.client import (
     LostTask,
     NewToken,
     Rate,
+    StoredDefinition,
     TaskHandle,
 )
 from coord.pb.task_pb2 import Restart
@@ -144,7 +145,7 @@ class FlowsApi(Protocol):
 class DefinitionsApi(Protocol):
     """The call that stores the definitions of workflows."""
 
-    async def put(self, definition: WorkflowDefinition) -> object: ...
+    async def put(self, definition: WorkflowDefinition) -> StoredDefinition: ...
 
 
 class WorkflowsApi(FlowsApi, DefinitionsApi, Protocol):

@@ -3,7 +3,7 @@ and the limits that hold the rates of task functions and the budgets of workflow
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import field
 from typing import Final, Protocol, TypeVar
@@ -14,8 +14,10 @@ from agentnode.base.ports import BlobsApi, CoordError, DefinitionsApi, NamedLimi
 from agentnode.base.spending import BUDGET
 from agentnode.base.version import running_version
 from coord.client import LimitBudget, NotFoundError, Rate
+from coord.client.workflows.stored import rename_children, with_children
 from coord.common.records import dataclass
-from coord.pb.workflow_pb2 import WorkflowDefinition
+from coord.pb.workflow_pb2 import NodeSpec, WorkflowDefinition
+from coord.workflow.digest import digest_of
 from coord.workflow.sparing import acting_for
 
 T = TypeVar("T")
@@ -66,12 +68,13 @@ async def with_prerequisites(
     client: Client,
     needed: Prerequisites,
     call: Callable[[], Awaitable[T]],
+    nodes: Iterable[NodeSpec],
     *,
     is_old: bool,
     is_spared: bool,
 ) -> T:
     """Return what a call returns that needs all this. Definitions are stored only if the cluster
-    does not know one of them."""
+    does not know one of them. The `nodes` that the call adds then get the stored digests."""
     if not needed:
         return await call()
     async with limits_defined(client, needed, is_old=is_old):
@@ -81,8 +84,11 @@ async def with_prerequisites(
             if error.reason != "DEFINITION_NOT_FOUND" or not needed.definitions:
                 raise
         with acting_for(is_spared=is_spared):
+            renamed: dict[str, str] = {}
             for definition in needed.definitions:
-                await client.workflows.put(definition)
+                stored = await client.workflows.put(with_children(definition, renamed))
+                renamed[digest_of(definition)] = stored.digest
+        rename_children(nodes, renamed)
         return await call()
 
 

@@ -192,6 +192,7 @@ class Settlement:
             self._client,
             outcome.prerequisites,
             complete,
+            outcome.commit.children if outcome.commit else (),
             is_old=is_old,
             is_spared=held.claim.is_spared,
         )

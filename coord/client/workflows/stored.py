@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import builtins
+from collections.abc import Iterable
 
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
@@ -114,7 +115,12 @@ def with_children(
         return definition
     found = pb.WorkflowDefinition()
     found.CopyFrom(definition)
-    for node in found.nodes:
+    rename_children(found.nodes, renamed)
+    return found
+
+
+def rename_children(nodes: Iterable[pb.NodeSpec], renamed: dict[str, str]) -> None:
+    """Do the same for some nodes, in place."""
+    for node in nodes:
         if node.workflow.digest in renamed:
             node.workflow.digest = renamed[node.workflow.digest]
-    return found

@@ -217,11 +217,22 @@ async def test_below_its_level_the_key_is_released(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", EXCLUSIVE_KEYS_LEVEL - 1)
     async with LocalCluster() as cluster:
         flow = workflow_of(bank := Bank())
+
+        @bank.agent.task()
+        async def plan(ctx: Context) -> None:
+            ctx.spawn(flow, "ada", 5)
+
+        @bank.agent.workflow()
+        def planned() -> Node[None]:
+            return plan.node()
+
         bank.open(cluster)
         await cluster.client.schedules.put("s", cron="0 0 1 1 *", workflow=flow)
         handles = [await flow.start("ada", 10), await bank.deposit.submit("ada", 10)]
         await results(handles)
         assert bank.balance == 10
+        await results([await planned.start()])
+        assert bank.balance == 15
 
 
 async def test_a_repeated_submit_of_an_earlier_release_is_no_conflict(
