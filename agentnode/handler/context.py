@@ -911,7 +911,7 @@ class TaskContext(BaseContext):
         `await` in a sync handler.
 
         The child is created once, even if the handler restarts. This task suspends while it waits,
-        as in `wait`. Cancelling it cancels the child, and while it is dead, the child is paused.
+        as in `wait`. The child is cancelled with this task, and pauses while this task is dead.
         Raises TaskFailedError or WorkflowFailedError if the child finishes without a result.
 
         For a task of another program, in any language, pass `TaskSpec(QUEUE, type=NAME)` and either

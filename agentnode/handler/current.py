@@ -12,7 +12,7 @@ from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.replay.execution.run import Run
 from coord.client.primitives.observers import on_grant
 from coord.client.serializer.doubts import on_doubt
-from coord.client.spared import in_spared_run
+from coord.client.serializer.unset import ignores_unset
 
 current_handler: ContextVar[AsyncTaskContext | TaskContext | None] = ContextVar(
     "context", default=None
@@ -35,7 +35,7 @@ def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
     on_doubt.set(
         None if context._run.has_legacy_journal else partial(_stop_for_doubt, context._run)
     )
-    in_spared_run.set(context._run.is_spared)
+    ignores_unset.set(context._run.is_spared)
 
 
 def _stop_for_doubt(run: Run, text: str) -> None:

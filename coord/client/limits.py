@@ -188,7 +188,7 @@ class Limits:
 
         With `for_request`, ask a budget to admit a model request that costs at most `cost`. A soft
         one admits it immediately, and one that is not hard reserves `expected_cost` if that is set.
-        Only then must the budget exist. `charge` the real cost before you call `give_back`.
+        With `expected_cost`, the budget must exist. `charge` the real cost before `give_back`.
 
         If the lease ends first, a budget is charged `cost` unless the task has ever charged it.
         With `itemized`, it is charged unless the `paid_uses` of a report list this use.

@@ -27,7 +27,6 @@ from coord.client.primitives.methods import REFRESH, RELEASE_LOCK, SET_VALUE
 from coord.client.primitives.observers import Acquired, on_grant
 from coord.client.session import Session
 from coord.client.shielding import shielded
-from coord.client.spared import in_spared_run
 from coord.client.transport.errors import (
     CoordError,
     DefiniteError,
@@ -44,6 +43,7 @@ from coord.common import clock
 from coord.common.records import dataclass
 from coord.pb import common_pb2
 from coord.pb import lock_pb2 as pb
+from coord.workflow.sparing import is_caller_spared
 
 _MAX_NAME_BYTES = 240  # leaves room for the number behind it
 _NOT_HELD = (StaleFencingTokenError, NotFoundError, FailedPreconditionError)
@@ -321,7 +321,7 @@ class Grants:
                 await self._leave(grant, refreshing, timeout_ms)
             raise
         was_kept = await self._leave(grant, refreshing, timeout_ms)
-        if not (was_kept or grant.lost.is_watched or kind == "group" or in_spared_run.get()):
+        if not (was_kept or grant.lost.is_watched or kind == "group" or is_caller_spared()):
             raise StaleFencingTokenError(
                 f"{kind} {grant.name!r} was lost before its block ended, so another holder may have"
                 " run at the same time. The block's work was not undone. Pass fence=grant.fence to"

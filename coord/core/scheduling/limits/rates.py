@@ -69,7 +69,7 @@ def recovers_at_ms(rate: Rate) -> int:
 
 
 def changed(
-    rate: Rate | None, now_ms: int, count: int, period_ms: int, burst: int, *, exact: bool = True
+    rate: Rate | None, now_ms: int, count: int, period_ms: int, burst: int, *, exact: bool
 ) -> Rate:
     """The rate with these numbers. What was used of the old one counts for the new one: all of it
     if the rate is the same, and otherwise up to the burst. Logs from before EXACT_RATES_LEVEL are
