@@ -184,7 +184,8 @@ class Admission:
             self._ctx._run.reject_unless_spared(
                 f"budget {use.name}",
                 f"a model request names budget {use.name!r}, which does not exist or which this"
-                f" worker may not use. Create it with {command}, or remove it from budget=",
+                f" worker may not use. Create it with {command} and retry the task, or remove it"
+                " from budget= to leave the request unlimited",
             )
         return True
 
