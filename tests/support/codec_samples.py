@@ -581,6 +581,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
                     options=task_pb2.TaskSpec(priority=1),
                     rate_limit="q/t",
                     unlisted=True,
+                    computed=["labels.a"],
                     parameters=[
                         task_type_pb2.TaskParameter(
                             name="a", required=True, keyword_only=True, list_depth=1
@@ -622,6 +623,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
                     "{}",
                     "true",
                     True,
+                    computed=("labels.a",),
                 ),
             ),
         ),

@@ -160,7 +160,8 @@ async def local_node(
     if not follower:
         await replicator.start()
     # Its health is NOT_SERVING until it has raised its level, and noticed that.
-    while port is None and level >= LOWEST_LEVEL and not server.leadership.has_caught_up:
+    will_serve = port is None and level >= LOWEST_LEVEL and not replicator.has_unapplied_data
+    while will_serve and not server.leadership.has_caught_up:
         await server.leadership.wait_for_change(1)
     async with aio_channel(address) as channel:
         try:

@@ -20,7 +20,7 @@ from coord.core.extensions.eviction import expire_keys, has_work, used_bytes, wo
 from coord.core.extensions.members import scan
 from coord.core.extensions.state import ExtensionTables
 from coord.core.state import State
-from coord.core.tasks.extensions import DISK, KEYS_TIMER, MEMORY, Extensions
+from coord.core.tasks.extensions import DISK, MEMORY, RETENTION_KEYS_TIMER, Extensions
 from coord.core.tasks.retention import extension_of
 from coord.core.tasks.transitions import arm
 from coord.core.topics.state import extension_of_id
@@ -113,7 +113,7 @@ def _derived(extensions: Extensions) -> object:
         for scope, one in extensions.pools.items()
     }
     members = {owner: list(serials) for owner, serials in extensions.members.items()}
-    timers = len(extensions.scans), extensions.scans.deadline_of(KEYS_TIMER, 0)
+    timers = len(extensions.scans), extensions.scans.deadline_of(RETENTION_KEYS_TIMER, 0)
     return pools, members, list(extensions.orphaned), timers
 
 
@@ -130,7 +130,7 @@ def _handle_due(ctx: Context, tables: ExtensionTables) -> None:
     left, scans = ctx.limits.max_expiries_per_batch, tables.tasks.extensions.scans
     while left > 0 and (due := scans.pop_due(ctx.now_ms)) is not None:
         kind, owner = due
-        if kind == KEYS_TIMER:
+        if kind == RETENTION_KEYS_TIMER:
             left -= expire_keys(ctx, tables, left)
         else:
             left -= max(1, scan(ctx, tables, owner, left))

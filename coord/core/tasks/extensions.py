@@ -25,7 +25,7 @@ from coord.core.base.timers import Timers
 EXTENDED_MS: Final = 14 * 86_400_000
 EXTENDED_KEY_MS: Final = 86_400_000
 RETENTION_TIMER: Final = 450  # ident: serial; among `Extensions.scans`
-KEYS_TIMER: Final = 451  # ident: 0; the end of the first extended key, among `Extensions.scans`
+RETENTION_KEYS_TIMER: Final = 451  # ident: 0; for the first extended key, in `Extensions.scans`
 _ROW_BYTES: Final = 350
 _KEY_BYTES: Final = 150  # an `ExtendedKey` and its places in the pools
 
@@ -192,9 +192,9 @@ class Extensions:
     def _arm_keys(self) -> None:
         keys = self.pool(MEMORY).keys
         if len(keys):
-            self.scans.arm(KEYS_TIMER, 0, keys.first().until_ms)
+            self.scans.arm(RETENTION_KEYS_TIMER, 0, keys.first().until_ms)
         else:
-            self.scans.disarm(KEYS_TIMER, 0)
+            self.scans.disarm(RETENTION_KEYS_TIMER, 0)
 
     def retried(self, serial: int, now_ms: int) -> None:
         """Remove the extension of a run that runs again. A member may become one again later."""

@@ -30,13 +30,13 @@ async def test_a_task_is_found_for_as_long_as_its_key_is_kept(cluster):
     cluster.work(shop)
     submit = refund.options(idempotency_key="order-7").submit
     task_id = (await submit(5)).task_id
-    for minutes in (0, 59):  # the task itself is purged after ten
+    for minutes in (0, 59, 23 * 60):  # the task itself is purged after ten
         await cluster.advance(minutes=minutes)
         found = await refund.find("order-7")
         assert (found.task_id, await found.result()) == (task_id, 5)
         assert await ship.find("order-7") is None
         assert await refund.options(queue="other").find("order-7") is None
-    await cluster.advance(minutes=2)
+    await cluster.advance(minutes=15)
     assert await refund.find("order-7") is None
     assert not (await submit(5)).existed
 
