@@ -28,8 +28,8 @@ INTENDED = [
     "agentnode.hosting.agent:Agent: the default of strict was False, is True",
     "agentnode.hosting.agent:Agent.serve: the default of pin_releases was False, is None",
     "agentnode.sdk.budgets:WorkflowBudget: the default of hard was False, is None",
-    "coord.client.scheduling_types:LimitBudget: the default of hard was False, is None",
     "agentnode.sdk.options:Concurrency: the default of strategy was 0, is None",
+    "coord.client.scheduling_types:LimitBudget: the default of hard was False, is None",
 ]
 
 

@@ -83,7 +83,7 @@ async def create(
     dedupe_ms: Annotated[
         int | None,
         _setting(
-            "--dedupe-ms", "How long message IDs are remembered.", "a day while there is room"
+            "--dedupe-ms", "How long message IDs are remembered.", "a day, capacity permitting"
         ),
     ] = None,
     expire_after_ms: Annotated[

@@ -53,7 +53,7 @@ class Topics:
         or `max_bytes`, even if they are not acknowledged; 0 means no limit. With
         `reject_when_full`, publishing fails at the last two limits instead. `drop_acknowledged`
         removes messages once every subscription has finished with them. Message IDs are remembered
-        for `dedupe_ms` (default: 10 minutes, and the rest of a day while there is room). With
+        for `dedupe_ms` (default: 10 minutes, and the rest of a day if space allows). With
         `expire_after_ms`, the topic is deleted that long after its latest message or `create`."""
         return self._loop.run(
             self._inner.create(

@@ -21,7 +21,8 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.locks.of_runs import resume_blocks
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import Holder, pins_of, tenants_of
-from coord.core.scheduling.backlog import NO_GATES, Gate
+from coord.core.scheduling.backlog import NO_GATES
+from coord.core.scheduling.lanes import Gate
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import look_for
 from coord.core.scheduling.needs import Needs, with_costs, with_rejections
