@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -142,6 +142,11 @@ class JwtChecker:
                 refused = error
                 break
             name = claims[rules.user_claim]
+            if name and name == unverified_email(claims):
+                raise JwtError(
+                    "the JWT was rejected: its issuer has not verified the user's email address."
+                    " Verify it with the identity provider"
+                )
             if isinstance(name, str) and name:
                 return JwtUser(name, float(claims["exp"]) + _LEEWAY_S)
             refused = jwt.InvalidTokenError(f"its {rules.user_claim} claim is not a valid name")
@@ -167,6 +172,12 @@ class JwtChecker:
             allowed = ", ".join(self._rules.algorithms)
             raise JwtError(f"the JWT is signed with an unsupported algorithm; allowed: {allowed}")
         return str(header.get("kid") or "")
+
+
+def unverified_email(claims: Mapping[str, Any]) -> object:
+    """Return the email address if it is marked as unverified, or None. Some providers send that
+    mark as text, and some omit it."""
+    return claims.get("email") if str(claims.get("email_verified")).lower() == "false" else None
 
 
 def _bind_key(key: Any, algorithm: str) -> jwt.PyJWK:

@@ -22,6 +22,7 @@ from starlette.routing import Route
 
 from coord.client import CallerIdentity, CoordError, UnauthenticatedError
 from coord.common.ratelimit import LogLimiter
+from coord.security.jwts import unverified_email
 from coord.web.clients import MAX_TOKEN_CHARS
 from coord.web.dashboard import login
 from coord.web.dashboard.cookies import Cookies
@@ -154,6 +155,8 @@ async def _exchange(visit: Visit, id_token: IdToken) -> tuple[str, CallerIdentit
     except UnauthenticatedError as error:
         if error.metadata.get("of") == "user":
             raise _NoAccessError(f"{error.message}. User names are case-sensitive") from None
+        if address := unverified_email(claims):
+            raise _not_verified(address) from None
         present = sorted(name for name, value in claims.items() if value is not None)
         remedy = clock_remedy(error.message) or (
             f"On the nodes, jwt_issuer must be {claims['iss']}, jwt_audience the client ID, and "
@@ -166,12 +169,15 @@ async def _exchange(visit: Visit, id_token: IdToken) -> tuple[str, CallerIdentit
     return token.text, identity
 
 
+def _not_verified(address: object) -> _NoAccessError:
+    return _NoAccessError(
+        f"the identity provider has not verified that {address} is your address. Verify it there"
+    )
+
+
 def _check_access(identity: CallerIdentity, id_token: IdToken) -> None:
-    claims, user = id_token.claims, identity.user
-    # Some providers send this claim as text, and some omit it.
-    if user == claims.get("email") and str(claims.get("email_verified")).lower() == "false":
-        raise _NoAccessError(
-            f"the identity provider has not verified that {user} is your address. Verify it there"
-        )
+    user = identity.user
+    if user == unverified_email(id_token.claims):  # a node of the last release accepts it
+        raise _not_verified(user)
     if not identity.bindings:
         raise _NoAccessError(f"user {user} has no role. Ask an administrator to grant one")

@@ -58,6 +58,17 @@ def test_a_token_names_its_user(checker: JwtChecker) -> None:
     assert 300 <= user.expires_unix_s - time.time() <= 361
 
 
+@pytest.mark.parametrize("mark", [False, "false", "False"])
+def test_an_unverified_address_names_no_user(checker: JwtChecker, mark: object) -> None:
+    address = "ann@example.com"
+    with pytest.raises(JwtError, match="has not verified the user's email"):
+        checker.check(signed(sub=address, email=address, email_verified=mark))
+    assert checker.check(signed(email=address, email_verified=mark)).name == "ann"
+    for accepted in True, "true", None:
+        token = signed(sub=address, email=address, email_verified=accepted)
+        assert checker.check(token).name == address
+
+
 def test_every_algorithm_finds_its_key_among_keys_of_other_types(tmp_path: Path) -> None:
     rsa_key, algorithms = rsa.generate_private_key(65537, 2048), get_args(JwtAlgorithm)
     others = {
