@@ -161,7 +161,7 @@ async def _delete_all(client: Client, prefix: str) -> None:
         if queue.queue.startswith(prefix):
             await client.queues.delete(queue.queue, force=True)
     for topic in await client.topics.list(prefix):
-        await client.topics.delete(topic.name)
+        await client.topics.delete(topic.name, force=True)
     for limit in await client.limits.list():
         if limit.name.startswith(prefix):
             await client.limits.delete(limit.name)

@@ -303,6 +303,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.DeleteQueueRequest.limit": "The most tasks to delete in this call; 0 = 500.",
     "coord.v1.DeleteQueueResponse.remaining": "0 = the queue has been deleted.",
     "coord.v1.DeleteQueueResponse.revision": "The last revision of this request; the header can have a later one.",
+    "coord.v1.DeleteTopicRequest.force": "Also delete a mailbox that has unread messages, dead letters or an agent's state. Without this, it is not deleted (MAILBOX_NOT_EMPTY).",
     "coord.v1.DeleteTopicResponse.deleted": "False if there was nothing to delete.",
     "coord.v1.Delivery.attempt": "1 for the first delivery.",
     "coord.v1.DeploymentInfo.share": "Its percentage of new runs; 0 = none was set.",

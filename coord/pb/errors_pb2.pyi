@@ -52,6 +52,7 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_SUBSCRIPTION_NOT_FOUND: _ClassVar[Reason]
     REASON_OFFSET_OUT_OF_RANGE: _ClassVar[Reason]
     REASON_OFFSET_MISMATCH: _ClassVar[Reason]
+    REASON_MAILBOX_NOT_EMPTY: _ClassVar[Reason]
     REASON_TOPIC_FULL: _ClassVar[Reason]
     REASON_DELIVERY_LOST: _ClassVar[Reason]
     REASON_REQUEST_FAILED: _ClassVar[Reason]
@@ -142,6 +143,7 @@ REASON_TOPIC_NOT_FOUND: Reason
 REASON_SUBSCRIPTION_NOT_FOUND: Reason
 REASON_OFFSET_OUT_OF_RANGE: Reason
 REASON_OFFSET_MISMATCH: Reason
+REASON_MAILBOX_NOT_EMPTY: Reason
 REASON_TOPIC_FULL: Reason
 REASON_DELIVERY_LOST: Reason
 REASON_REQUEST_FAILED: Reason

@@ -151,12 +151,14 @@ class PutTopicResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., created: _Optional[bool] = ...) -> None: ...
 
 class DeleteTopicRequest(_message.Message):
-    __slots__ = ("header", "topic")
+    __slots__ = ("header", "topic", "force")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     topic: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ...) -> None: ...
+    force: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class DeleteTopicResponse(_message.Message):
     __slots__ = ("header", "deleted")

@@ -179,8 +179,8 @@ async def mailboxes_and_chats(client: Client, name: str) -> None:
     await client.mailboxes.request(f"cart/{name}", name)
     await client.mailboxes.send(name, name)
     await client.mailboxes.receive(name)
-    await client.mailboxes.delete(name)
-    await client.mailboxes.delete(f"cart/{name}")
+    await client.mailboxes.delete(name, force=True)
+    await client.mailboxes.delete(f"cart/{name}", force=True)
     await finish(app.chat.submit(name, "hi"))
 
 

@@ -402,7 +402,7 @@ async def test_a_crash_counts_only_for_running_tasks(client, tmp_path) -> None:
 async def test_unlucky_agents_run_alongside_endless_suspects(client, tmp_path) -> None:
     async with worker(tmp_path, client):
         await client.mailboxes.request("chat/ann", "hello", timeout_ms=60_000)
-        await client.mailboxes.delete("chat/ann")
+        await client.mailboxes.delete("chat/ann", force=True)
     await client.mailboxes.send("chat/bob", "note")
     await submit(client, "neighbour", 100, 600)
     for _ in range(2):

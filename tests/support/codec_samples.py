@@ -682,7 +682,10 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
         mailbox_pb2.SetMailboxAgentRequest(header=HEADER, name="a", task={"queue": "q"}),
         SetAgent("a", TaskSpec("q", b"")),
     ),
-    K.DELETE_TOPIC: (topic_pb2.DeleteTopicRequest(header=HEADER, topic="t"), DeleteTopic("t")),
+    K.DELETE_TOPIC: (
+        topic_pb2.DeleteTopicRequest(header=HEADER, topic="t", force=True),
+        DeleteTopic("t", force=True),
+    ),
     K.PUBLISH: (
         topic_pb2.PublishRequest(
             header=HEADER,

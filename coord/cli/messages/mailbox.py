@@ -237,10 +237,18 @@ async def discard(
 
 
 @remote(app, "delete")
-async def delete(cli: Remote, name: Name) -> None:
-    """Delete a mailbox with its messages and agent state. Exit with 1 if it does not exist."""
+async def delete(
+    cli: Remote,
+    name: Name,
+    force: Annotated[
+        bool, typer.Option("--force", help="Discard its messages and its agent's state.")
+    ] = False,
+) -> None:
+    """Delete a mailbox. Exit with 1 if it does not exist.
+
+    One with unread messages, dead letters or agent state is deleted only with --force."""
     async with cli.client() as client, deleting(cli, client) as deletion:
-        existed = await client.mailboxes.delete(name)
+        existed = await client.mailboxes.delete(name, force=force)
     if not existed:
         raise CommandError(f"mailbox {name!r} does not exist")
     deletion.report(cli.out, f"deleted mailbox {name}", mailbox=name, deleted=True)

@@ -293,12 +293,16 @@ class Mailboxes(ReportsUnkeyed):
             for one in reply.mailboxes
         ]
 
-    async def delete(self, mailbox: str, *, timeout_ms: Duration | None = None) -> bool:
-        """Delete a mailbox with its unread messages, its dead letters and its agent's state.
-        Returns False if it does not exist. A running agent finishes its current message, and the
-        mailbox stays in its groups."""
+    async def delete(
+        self, mailbox: str, *, force: bool = False, timeout_ms: Duration | None = None
+    ) -> bool:
+        """Delete a mailbox. Returns False if it does not exist. A running agent finishes its
+        current message, and the mailbox stays in its groups.
+
+        Raises FailedPreconditionError (MAILBOX_NOT_EMPTY) if it has unread messages, dead letters
+        or its agent's state. Pass `force` to discard those."""
         topic = TOPIC_PREFIX + check_mailbox(mailbox)
-        return await self._topics.delete(topic, timeout_ms=timeout_ms)
+        return await self._topics.delete(topic, force=force, timeout_ms=timeout_ms)
 
     async def set_agent(
         self, name: str, spec: TaskSpec | None, *, timeout_ms: Duration | None = None

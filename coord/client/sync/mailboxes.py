@@ -184,11 +184,15 @@ class Mailboxes:
             self._inner.list(prefix, limit=limit, after=after, stale=stale, timeout_ms=timeout_ms)
         )
 
-    def delete(self, mailbox: str, *, timeout_ms: Duration | None = None) -> bool:
-        """Delete a mailbox with its unread messages, its dead letters and its agent's state.
-        Returns False if it does not exist. A running agent finishes its current message, and the
-        mailbox stays in its groups."""
-        return self._loop.run(self._inner.delete(mailbox, timeout_ms=timeout_ms))
+    def delete(
+        self, mailbox: str, *, force: bool = False, timeout_ms: Duration | None = None
+    ) -> bool:
+        """Delete a mailbox. Returns False if it does not exist. A running agent finishes its
+        current message, and the mailbox stays in its groups.
+
+        Raises FailedPreconditionError (MAILBOX_NOT_EMPTY) if it has unread messages, dead letters
+        or its agent's state. Pass `force` to discard those."""
+        return self._loop.run(self._inner.delete(mailbox, force=force, timeout_ms=timeout_ms))
 
     def set_agent(
         self, name: str, spec: TaskSpec | None, *, timeout_ms: Duration | None = None

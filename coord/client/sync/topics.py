@@ -69,10 +69,12 @@ class Topics:
             )
         )
 
-    def delete(self, topic: str, *, timeout_ms: Duration | None = None) -> bool:
+    def delete(
+        self, topic: str, *, force: bool = False, timeout_ms: Duration | None = None
+    ) -> bool:
         """Delete a topic with its messages and subscriptions, and return whether it existed. Its
-        readers and consumers get NotFoundError."""
-        return self._loop.run(self._inner.delete(topic, timeout_ms=timeout_ms))
+        readers and consumers get NotFoundError. `force` is as in `mailboxes.delete`."""
+        return self._loop.run(self._inner.delete(topic, force=force, timeout_ms=timeout_ms))
 
     def get(
         self, topic: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None

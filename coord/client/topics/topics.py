@@ -41,6 +41,7 @@ from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
 from coord.client.unkeyed import ReportsUnkeyed
 from coord.pb import topic_pb2 as pb
+from coord.workflow.sparing import is_caller_spared
 
 
 class Topics(ReportsUnkeyed):
@@ -89,10 +90,14 @@ class Topics(ReportsUnkeyed):
         reply = await self._write(methods.PUT_TOPIC, timeout_ms, topic=topic, settings=settings)
         return reply.created
 
-    async def delete(self, topic: str, *, timeout_ms: Duration | None = None) -> bool:
+    async def delete(
+        self, topic: str, *, force: bool = False, timeout_ms: Duration | None = None
+    ) -> bool:
         """Delete a topic with its messages and subscriptions, and return whether it existed. Its
-        readers and consumers get NotFoundError."""
-        return (await self._write(methods.DELETE_TOPIC, timeout_ms, topic=topic)).deleted
+        readers and consumers get NotFoundError. `force` is as in `mailboxes.delete`."""
+        force = force or is_caller_spared()
+        reply = await self._write(methods.DELETE_TOPIC, timeout_ms, topic=topic, force=force)
+        return reply.deleted
 
     async def get(
         self, topic: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None

@@ -36,6 +36,7 @@ class Reason(StrEnum):
     SUBSCRIPTION_NOT_FOUND = "SUBSCRIPTION_NOT_FOUND"
     OFFSET_OUT_OF_RANGE = "OFFSET_OUT_OF_RANGE"  # metadata: first_offset, last_offset
     OFFSET_MISMATCH = "OFFSET_MISMATCH"  # metadata: expected, last_offset
+    MAILBOX_NOT_EMPTY = "MAILBOX_NOT_EMPTY"
     TOPIC_FULL = "TOPIC_FULL"
     DELIVERY_LOST = "DELIVERY_LOST"  # that a commit acknowledges
     REQUEST_FAILED = "REQUEST_FAILED"  # to a mailbox

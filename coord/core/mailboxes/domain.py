@@ -4,6 +4,7 @@ may end the instance of an agent."""
 from __future__ import annotations
 
 from collections.abc import Mapping, Sized
+from functools import partial
 from typing import Any, Final
 
 from coord.core.base.context import Context
@@ -13,6 +14,7 @@ from coord.core.base.replies import ReplyKind
 from coord.core.domain import Chore, Domain, Follow
 from coord.core.mailboxes import receiving, requests, sending, settings, waking
 from coord.core.mailboxes.hooks import Hooks, delivery_lost
+from coord.core.mailboxes.instances import has_content
 from coord.core.mailboxes.invariants import check
 from coord.core.mailboxes.rights import AGENT_AUTHOR, author_is_gone
 from coord.core.mailboxes.state import (
@@ -29,6 +31,7 @@ def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> MailboxTables:
     tables = MailboxTables(parts)
     tables.tasks.mail.hooks = Hooks(tables)
     tables.topics.listener = tables.topic_changed
+    tables.topics.has_content = partial(has_content, tables)
     return tables
 
 

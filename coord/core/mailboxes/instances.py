@@ -25,6 +25,7 @@ from coord.core.tasks.mail import served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import DEAD
 from coord.core.topics.pending import put_dead
+from coord.core.topics.records import TOPIC_PREFIX, Topic
 
 
 def agent_of(tables: MailboxTables, name: Name) -> Agent | None:
@@ -61,6 +62,20 @@ def current_version(tables: MailboxTables, name: Name) -> int:
     if instance is None:
         return 0 if saved is None else saved.version
     return 0 if tables.mailboxes[name].was_deleted else state_version(tables, instance)
+
+
+def has_content(tables: MailboxTables, topic: Topic) -> bool:
+    """Return whether a topic is a mailbox with unread messages, dead letters or state."""
+    namespace, name = topic.name
+    if not name.startswith(TOPIC_PREFIX):
+        return False
+    mailbox = (namespace, name.removeprefix(TOPIC_PREFIX))
+    reader = tables.subscription(mailbox)
+    if reader is None:
+        has_messages = topic.count > 0
+    else:
+        has_messages = reader.progress is not None or reader.cursor < topic.last_offset
+    return has_messages or current_version(tables, mailbox) > 0
 
 
 def is_fork(task: Task) -> bool:

@@ -10,12 +10,13 @@ from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_items, check_range, validate_name
 from coord.core.base.context import Context
-from coord.core.base.levels import LASTING_KEYS_LEVEL
+from coord.core.base.levels import KEPT_MAILBOXES_LEVEL, LASTING_KEYS_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.domain import CommandSpec, always
 from coord.core.state import State
 from coord.core.tasks.queues.quota import check_room
+from coord.core.topics.errors import mailbox_not_empty
 from coord.core.topics.lifecycle import check_new_topics, create_topic, delete_topic
 from coord.core.topics.publishing import (
     Published,
@@ -173,17 +174,22 @@ class DeleteTopic:
     """Delete a topic with its messages and subscriptions."""
 
     topic: str
+    force: bool = field(default=False, hash=False)
 
 
 def _validate_delete(command: DeleteTopic, level: int) -> Rejected | None:
     return validate_name("topic", command.topic)
 
 
-def _delete(ctx: Context, tables: TopicTables, command: DeleteTopic) -> Deleted:
+def _delete(ctx: Context, tables: TopicTables, command: DeleteTopic) -> Rejected | Deleted:
     topic = tables.topics.get(ctx.name(command.topic))
-    if topic is not None:
-        delete_topic(ctx, tables, topic)
-    return Deleted(topic is not None)
+    if topic is None:
+        return Deleted(False)
+    is_guarded = ctx.level >= KEPT_MAILBOXES_LEVEL and not command.force
+    if is_guarded and tables.has_content is not None and tables.has_content(topic):
+        return mailbox_not_empty(command.topic)
+    delete_topic(ctx, tables, topic)
+    return Deleted(True)
 
 
 def _subscriptions_cost(state: State, namespace: str, name: str) -> int:

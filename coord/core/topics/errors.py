@@ -7,7 +7,7 @@ from typing import Final
 
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
-from coord.core.topics.records import Topic
+from coord.core.topics.records import TOPIC_PREFIX, Topic
 
 _DELETED: Final = "deleted_topic"
 _AHEAD: Final = "future_offset"
@@ -49,6 +49,10 @@ def offset_mismatch(topic: str, expected: int, last_offset: int) -> Rejected:
 def topic_full(topic: str, unit: str, limit: int, used: int) -> Rejected:
     facts = (("limit", str(limit)), ("topic", topic), ("unit", unit), ("used", str(used)))
     return refuse(Reason.TOPIC_FULL, *facts)
+
+
+def mailbox_not_empty(topic: str) -> Rejected:
+    return refuse(Reason.MAILBOX_NOT_EMPTY, ("mailbox", topic.removeprefix(TOPIC_PREFIX)))
 
 
 def message_too_large(topic: str, size: int, limit: int) -> Rejected:
@@ -130,6 +134,13 @@ def _fixed(values: Values) -> str:
     )
 
 
+def _not_empty(values: Values) -> str:
+    return (
+        f"mailbox {values['mailbox']!a} has unread messages, dead letters or its agent's state: "
+        "force the deletion to discard them"
+    )
+
+
 SENTENCES: Final[Mapping[Case, Sentence]] = {
     Reason.TOPIC_NOT_FOUND: _not_found,
     (Reason.TOPIC_NOT_FOUND, _DELETED): _deleted,
@@ -138,6 +149,7 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     (Reason.OFFSET_OUT_OF_RANGE, _AHEAD): _ahead,
     Reason.OFFSET_MISMATCH: _mismatch,
     Reason.TOPIC_FULL: _full,
+    Reason.MAILBOX_NOT_EMPTY: _not_empty,
     (Reason.TOO_LARGE, _ONE_MESSAGE): _too_large,
     (Reason.IDEMPOTENCY_CONFLICT, _MESSAGE_ID): _conflict,
     (Reason.INVALID_ARGUMENT, _ORDERED): _fixed,

@@ -47,12 +47,14 @@ class TopicTables:
     rows although its owner is gone.
 
     `listener` is for another domain: it is called when a topic may have something new to deliver,
-    and when it or one of its subscriptions is deleted."""
+    and when it or one of its subscriptions is deleted. That domain's `has_content` returns whether
+    a topic is a mailbox whose deletion would lose something."""
 
     __slots__ = (
         "_shared",
         "dead_letters",
         "deleted",
+        "has_content",
         "known_ids",
         "listener",
         "messages",
@@ -84,6 +86,7 @@ class TopicTables:
             "deleted_topics", records.deleted_row, records.deleted_in, place=1025
         )
         self.listener: Callable[[Topic], None] | None = None
+        self.has_content: Callable[[Topic], bool] | None = None
         # ---- derived
         self.size = 0  # in bytes, without the fixed part of pending messages
         self.dead_letters = 0

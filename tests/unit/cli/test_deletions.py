@@ -32,7 +32,7 @@ async def cluster() -> AsyncIterator[LocalCluster]:
         "topic delete t",
         "topic unsubscribe t s",
         "topic discard t s --all",
-        "mailbox delete m",
+        "mailbox delete m --force",
         "history erase --queue q",
         "erase --board b --yes",
     ],

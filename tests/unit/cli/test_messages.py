@@ -125,7 +125,9 @@ async def test_mailboxes_carry_text_and_json(coord, cluster) -> None:
     assert json.loads(await coord("mailbox members team -o json"))["members"] == ["ada", "bob"]
     assert await coord("mailbox broadcast team news") == "sent to 2 mailboxes\n"
     assert (await mailboxes.receive("bob")).json() == "news"
-    await coord("mailbox delete ada")
+    with pytest.raises(FailedPreconditionError, match="force the deletion"):
+        await coord("mailbox delete ada")
+    await coord("mailbox delete ada --force")
     assert await mailboxes.list("ada") == []
     assert json.loads(await coord("mailbox agents -o json")) == {"agents": []}
 

@@ -214,7 +214,7 @@ async def test_state_ends_when_the_handler_returns(shop: Shop) -> None:
 @pytest.mark.parametrize("last", ["milk", "bad", "slow"])
 async def test_state_ends_with_its_mailbox(shop: Shop, last: str) -> None:
     await shop.send("tea", last)
-    await shop.mailboxes.delete("cart")
+    await shop.mailboxes.delete("cart", force=True)
     await shop.tasks.redrive("default")
     assert await shop.add("jam") == ["jam"]
     await shop.send("bad")
@@ -425,7 +425,7 @@ async def test_a_deletion_lets_a_pending_timeout_fire(cluster: LocalCluster) -> 
 
     cluster.work(agent)
     await shop.send("tea")
-    await shop.mailboxes.delete("cart")
+    await shop.mailboxes.delete("cart", force=True)
     await cluster.advance(10)
     assert flushed == ["tea"]
 

@@ -84,7 +84,7 @@ async def test_a_redelivery_starts_nothing_after_its_target_is_gone(cluster, kin
     assert Counter(one.json()["status"] for one in racing) == {"accepted": 1, "duplicate": 2}
     await cluster.advance(1)
     await shop.listener.cancel()
-    await cluster.client.mailboxes.delete("inbox")
+    await cluster.client.mailboxes.delete("inbox", force=True)
     await cluster.advance(days=7)
     assert (await deliver(endpoint(target), {"n": 1, "try": 2})).json() == {"status": "duplicate"}
     await cluster.advance(hours=2)

@@ -140,7 +140,7 @@ async def send(visit: Visit) -> Done:
 @section.action("topic/delete")
 async def delete(visit: Visit) -> Done:
     name = visit.required("name")
-    await visit.client.topics.delete(name)
+    await visit.client.topics.delete(name, force=True)  # its confirmation says what is lost
     return Done(f"Deleted topic {name}.", visit.url("topics"))
 
 
