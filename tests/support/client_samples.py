@@ -667,7 +667,7 @@ async def _(face: Face, cluster: Cluster) -> None:
     assert await face.call("mailboxes.dead_letters", name) == []
     assert await face.call("mailboxes.redrive", name, [1]) == 0
     assert await face.call("mailboxes.discard_dead_letters", name) == 0
-    assert await face.call("mailboxes.delete", name)
+    assert await face.call("mailboxes.delete", name, force=True)
 
 
 # ---- topics

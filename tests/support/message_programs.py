@@ -57,7 +57,7 @@ class Correspondent:
         name, found = f"mailbox/{self._own}/{box}", []
         if await self._client.mailboxes.list(f"{self._own}/{box}"):
             found = await self._client.topics.fetch(name, "mailbox", 1_000)
-            await self._client.topics.delete(name)
+            await self._client.topics.delete(name, force=True)
         return [one.json() for one in found]
 
     async def check(self, trial):
