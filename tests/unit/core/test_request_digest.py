@@ -46,6 +46,7 @@ from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.legacy import spec_digest
 from coord.core.tasks.mail import Receipt, Restart
 from coord.core.tasks.spec import TaskSpec
+from coord.core.topics.commands import DeleteTopic
 from coord.core.topics.consuming import Fetch
 from coord.core.waits.commands import SignalTask
 from coord.core.workflows.operations.definitions import PutDefinition
@@ -115,6 +116,8 @@ MAY_CHANGE = {
     *((DeclareTaskTypes, name) for name in ("application", "schedules", "limits")),
     (PutSchedule, "declared_in"),
     (SetLimit, "declarer"),
+    (PutDefinition, "is_spared"),
+    (DeleteTopic, "force"),
     # The leader adds these.
     (SubmitTasks, "readings"),
     (PutSchedule, "same_as"),
