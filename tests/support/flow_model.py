@@ -279,7 +279,9 @@ class FlowModel:
             return
         if any(flow.nodes[name].state in {"BLOCKED", "OPEN"} for name in named_by(node.spec)):
             return
-        if node.spec.when is not None and self._lacks_fact(flow, node.spec.when):
+        handled = [flow.nodes[edge.node] for edge in node.spec.after if edge.on]
+        is_undecided = any(one.why == "FACT" and not one.iteration for one in handled)
+        if is_undecided or (node.spec.when is not None and self._lacks_fact(flow, node.spec.when)):
             node.why = "FACT"
             self._end(flow, node, "FAILED")
             return
