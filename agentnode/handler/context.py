@@ -753,7 +753,7 @@ class TaskContext(BaseContext):
 
         Like a step, the call is identified by its arguments and its occurrence number. Pass `key`
         if the value differs between runs, for example because it contains the time. A `message_id`
-        that the mailbox remembers, normally for a day, is not stored again, whoever sent it.
+        that the mailbox remembers, normally for a day, is not stored again, from any sender.
         """
         return blocking(self._messages().send(mailbox, value, message_id, key))
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from coord.common.advice import cited
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
 from coord.core.topics.records import TOPIC_PREFIX, Topic
@@ -135,9 +136,10 @@ def _fixed(values: Values) -> str:
 
 
 def _not_empty(values: Values) -> str:
+    command = cited("coord mailbox delete", values["mailbox"], ("--force", True))
     return (
         f"mailbox {values['mailbox']!a} has unread messages, dead letters or its agent's state: "
-        "force the deletion to discard them"
+        f"force the deletion to discard them, as with {command}"
     )
 
 

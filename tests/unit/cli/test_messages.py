@@ -125,9 +125,10 @@ async def test_mailboxes_carry_text_and_json(coord, cluster) -> None:
     assert json.loads(await coord("mailbox members team -o json"))["members"] == ["ada", "bob"]
     assert await coord("mailbox broadcast team news") == "sent to 2 mailboxes\n"
     assert (await mailboxes.receive("bob")).json() == "news"
-    with pytest.raises(FailedPreconditionError, match="force the deletion"):
-        await coord("mailbox delete ada")
-    await coord("mailbox delete ada --force")
+    for line in "mailbox delete ada", "topic delete mailbox/ada":
+        with pytest.raises(FailedPreconditionError, match="force the deletion") as refused:
+            await coord(line)
+    await coord(str(refused.value).split("`")[1].removeprefix("coord "))
     assert await mailboxes.list("ada") == []
     assert json.loads(await coord("mailbox agents -o json")) == {"agents": []}
 
