@@ -9,6 +9,7 @@ line of JSON on standard output. The command's own output goes to standard error
 from __future__ import annotations
 
 import asyncio
+import ctypes
 import gc
 import json
 import os
@@ -22,6 +23,8 @@ from typing import TextIO
 from tests.ageing import heap
 from tests.ageing.planted import plant
 from tests.support.cycles import collect_cycles
+
+_LIBC = ctypes.CDLL(None)
 
 
 def stop_collector() -> None:
@@ -51,8 +54,20 @@ def skip_time(duration_ms: int) -> None:
             clock.skip(duration_ms)
 
 
+class _Mallinfo(ctypes.Structure):
+    _fields_ = [(name, ctypes.c_size_t) for name in ["a", "b", "c", "d", "mapped", "e", "f", "used", "g", "h"]]
+
+
+def allocated() -> int:
+    """Return the bytes that C code holds, according to glibc."""
+    _LIBC.mallinfo2.restype = _Mallinfo
+    found = _LIBC.mallinfo2()
+    return found.mapped + found.used
+
+
 QUESTIONS = {
-    one.__name__: one for one in (stop_collector, collect_cycles, census, tasks, skip_time, plant)
+    one.__name__: one
+    for one in (stop_collector, collect_cycles, census, tasks, skip_time, plant, allocated)
 }
 
 

@@ -8,6 +8,7 @@ one fails here until `tests.ageing.grpc_samples` has a request for it."""
 from __future__ import annotations
 
 import asyncio
+import platform
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
@@ -20,7 +21,7 @@ import pytest
 from coord.client import Client, CoordError
 from coord.node.codec.row import PROTO_METHODS
 from coord.node.rpc.streams.calls import PATH as CALLS
-from coord.pb import stream_pb2
+from coord.pb import stream_pb2, topic_pb2
 from tests.ageing import grpc_samples as samples
 from tests.ageing.grpc_samples import HOUR_MS, Request
 from tests.ageing.processes import ProbedNode, Processes, assert_none, until
@@ -250,6 +251,24 @@ async def test_calls_that_wait(cluster: Cluster, role: str, ending: str) -> None
             await client.cluster.transfer_leader(cluster.nodes[2].node_id)
             await cluster.find_leader()
     assert_none(await cluster.cycles())
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs glibc")
+async def test_a_follower_frees_the_requests_of_cancelled_calls(cluster: Cluster) -> None:
+    async with cluster.client() as client:
+        await client.topics.create("quiet")
+    padding, calls, sizes = 100_000, 50, []
+    request = topic_pb2.ReadTopicRequest(topic="quiet", wait_ms=20_000).SerializeToString()
+    request += b"\xfa\x7f\xa0\x8d\x06" + bytes(padding)  # an unknown field of that length
+    async with cluster.follower.channel() as channel:
+        for _ in range(5):
+            sent = [channel.unary_unary("/coord.v1.Topics/Read")(request) for _ in range(calls)]
+            await has_calls(cluster.leader, calls)
+            for call in sent:
+                assert call.cancel()
+            assert_none(await cluster.cycles())
+            sizes.append(await cluster.follower.process.ask("allocated"))
+    assert sizes[-1] - sizes[1] < calls * padding  # of three times as many
 
 
 async def opened_streams(client: Client, channel: Any) -> dict[str, Any]:

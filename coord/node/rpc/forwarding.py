@@ -3,8 +3,8 @@
 A forwarded call that certainly did nothing is repeated at the current leader. If contact is lost
 during a write, its outcome is indefinite: it may have happened.
 
-Each call is a unary call, except small journal writes, which share a stream while the leader offers
-one (`coord.node.rpc.merging`).
+Each call is a unary call, except long polls (`coord.node.rpc.long_polls`) and small journal writes,
+which share a stream while the leader offers one (`coord.node.rpc.merging`).
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from coord.node.rpc.call import (
 )
 from coord.node.rpc.credentials import AUTHORIZATION_KEY, ETCD_TOKEN_KEY
 from coord.node.rpc.dispatcher import RerouteError
+from coord.node.rpc.long_polls import LONG_POLLS, response_to
 from coord.node.rpc.merging import MAX_CALL_BYTES, MergedCalls
 from coord.node.rpc.metadata import check_forwardable
 from coord.node.rpc.status import DETAILS_KEY, code_in, reason_in
@@ -180,10 +181,11 @@ class _Channel:
         return True
 
     def start(self, path: str, raw: bytes, timeout_s: float, metadata: Any) -> Any:
-        """Start the call."""
+        """Start the call. Await it with `response_to`."""
         method = self._methods.get(path)
         if method is None:
-            method = self._methods[path] = self._channel.unary_unary(path)
+            kind = self._channel.unary_stream if path in LONG_POLLS else self._channel.unary_unary
+            method = self._methods[path] = kind(path)
         timeout = None if math.isinf(timeout_s) else max(timeout_s, 0.0)
         return method(raw, timeout=timeout, metadata=metadata)
 
@@ -244,7 +246,7 @@ class Forwarder:
             sent = channel.start(method.path, call.raw, call.remaining_s(now()), metadata)
         channel.calls.add(sent)
         try:
-            response = bytes(await sent)
+            response = bytes(await response_to(method.path, sent))
         except (grpc.aio.AioRpcError, CallError) as error:
             failure = _failure(method, error)
             if isinstance(failure, RerouteError):
@@ -306,7 +308,8 @@ class Forwarder:
             async with asyncio.timeout(timeout_s):
                 if not await channel.connect(timeout_s):
                     return None
-                return bytes(await channel.start(path, raw, timeout_s, self._proof_for(address)))
+                sent = channel.start(path, raw, timeout_s, self._proof_for(address))
+                return bytes(await response_to(path, sent))
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.UNAUTHENTICATED:
                 channel.note_refusal()
