@@ -370,6 +370,8 @@ FOLLOW_CODE_LEVEL: Final = 15
 """Schedules, rates and budgets follow what the connected workers declare."""
 CHECKED_BUDGETS_LEVEL: Final = 15
 """Budgets can be checked, and a model request is refused if its budget does not exist."""
+LAST_KEYS_LEVEL: Final = 15
+"""A read in descending key order examines only as many keys as its limit."""
 EXACT_RATES_LEVEL: Final = 15
 """Setting a rate keeps all that was used of it, including fractions."""
 DEFAULT_PINS_LEVEL: Final = 15

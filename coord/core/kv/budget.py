@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.base.levels import BOUNDS_LEVEL
+from coord.core.base.levels import BOUNDS_LEVEL, HIGHEST_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.kv.keys import KeyValue
@@ -116,9 +116,8 @@ def write_budget(limits: Limits, level: int) -> RequestBudget:
 def read_budget(limits: Limits) -> RequestBudget:
     """Return the budget of a range read. A read is not a command, so it follows the newest rules at
     every level."""
-    return RequestBudget(
-        1, limits.max_range_keys, limits.max_answer_bytes, 1, "max_range_keys", "max_answer_bytes"
-    )
+    rows, size = limits.max_range_keys, limits.max_answer_bytes
+    return RequestBudget(HIGHEST_LEVEL, rows, size, 1, "max_range_keys", "max_answer_bytes")
 
 
 def _refusal(bound: str, unit: str, size: int, limit: int) -> Rejected:

@@ -114,17 +114,17 @@ class Draft:
             found += _count(self._new, low, high) - _count(self._deleted, low, high)
         return found
 
-    def between(self, low: bytes, high: bytes | None) -> Iterator[KeyValue]:
+    def between(self, low: bytes, high: bytes | None, reverse: bool = False) -> Iterator[KeyValue]:
         """Yield the pairs in low <= key < high in key order. The draft must not change
         meanwhile."""
         live, changed = self.live, self.changed
         if high is not None and high <= low:
             return iter(())
-        keys = live.keys_between(low, high)
+        keys = live.keys_between(low, high, reverse=reverse)
         if not changed:
             return live.records(keys)
         if len(self._new):
-            keys = merge(keys, self._new.between(low, high))
+            keys = merge(keys, self._new.between(low, high, reverse=reverse), reverse=reverse)
         return self._present(keys)
 
     def _present(self, keys: Iterator[bytes]) -> Iterator[KeyValue]:

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, Final
 
 from coord.common.records import NamedTuple, dataclass
-from coord.core.base.levels import ETCD_RULES_LEVEL
+from coord.core.base.levels import ETCD_RULES_LEVEL, LAST_KEYS_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.kv import legacy
 from coord.core.kv.budget import RequestBudget
@@ -83,9 +83,9 @@ class _KeysNow:
         self._low, self._high = interval(command.key, command.range_end)
         self.total = draft.count(self._low, self._high)
 
-    def walk(self) -> Iterator[KeyValue]:
+    def walk(self, reverse: bool = False) -> Iterator[KeyValue]:
         """Yield the pairs in key order."""
-        return self._draft.between(self._low, self._high)
+        return self._draft.between(self._low, self._high, reverse)
 
 
 class _KeysThen:
@@ -105,13 +105,14 @@ class _KeysThen:
         now = sum([key in live for key in before])
         self.total = Draft(live).count(low, high) - now + known
 
-    def walk(self) -> Iterator[KeyValue]:
+    def walk(self, reverse: bool = False) -> Iterator[KeyValue]:
         """Yield the pairs in key order."""
         if self._high is not None and self._high <= self._low:
             return
         before = self._before
-        keys = self._live.keys_between(self._low, self._high)
-        for key in merge(keys, self._restored) if self._restored else keys:
+        keys = self._live.keys_between(self._low, self._high, reverse=reverse)
+        restored = self._restored[::-1] if reverse else self._restored
+        for key in merge(keys, restored, reverse=reverse) if restored else keys:
             kv = before[key] if key in before else self._live[key]
             if kv is not None:
                 yield kv
@@ -147,7 +148,7 @@ def read_range(
         kvs = _first_sorted(found, command, budget)
         more = len(kvs) > command.limit
         del kvs[command.limit :]
-    elif _plain(command):
+    elif _plain(command, budget.level):
         kvs = _first_keys(found, command, budget)
         more = len(kvs) < found.total
     else:
@@ -177,11 +178,11 @@ def read_one(
     return KvRangeReply((shown,), False, 1, current_revision)
 
 
-def _plain(command: KvRange) -> bool:
+def _plain(command: KvRange, level: int) -> bool:
     """Return whether a read is in key order and unfiltered, so that its limit bounds the work."""
     return (
         command.sort_target is SortTarget.KEY
-        and command.sort_order is not SortOrder.DESCEND
+        and (command.sort_order is not SortOrder.DESCEND or level >= LAST_KEYS_LEVEL)
         and not _filtered(command)
     )
 
@@ -220,7 +221,7 @@ def _first_keys(
 ) -> list[KeyValue]:
     limit = min(command.limit, found.total) if command.limit > 0 else found.total
     budget.look_at(max(1, limit))
-    return list(islice(found.walk(), limit))
+    return list(islice(found.walk(command.sort_order is SortOrder.DESCEND), limit))
 
 
 def _first_sorted(

@@ -175,3 +175,15 @@ def test_a_count_at_an_old_revision_that_needs_too_much_is_refused() -> None:
     few_there = store.read(ranged(b"k", numbered(10), revision=at, count_only=True), FEW)
     assert isinstance(few_there, KvRangeReply)
     assert few_there.total == 1
+
+
+def test_the_last_keys_cost_what_they_show() -> None:
+    store = Store()
+    for number in range(500):
+        store.put(numbered(number))
+    at = store.revision
+    store.delete(numbered(499))
+    store.delete(numbered(497))
+    for revision, last in ((0, [498, 496, 495]), (at, [499, 498, 497])):
+        page = store.read(ranged(b"k", b"l", 3, revision, sort_order=SortOrder.DESCEND), FEW)
+        assert ([kv.key for kv in page.kvs], page.more) == ([numbered(n) for n in last], True)
