@@ -54,14 +54,15 @@ class Printer:
 
     def line(self, text: str | Text) -> None:
         """Print one line, however long it is."""
-        shown = Text(printable(text)) if isinstance(text, str) else text
-        if escape_text(shown.plain) != shown.plain:
-            shown = Text(escape_text(shown.plain), style=shown.style)
-        self.has_proposed |= has_command(shown.plain)
-        if self.console.is_terminal:
-            self.console.print(shown, soft_wrap=True)
+        plain = escape_text(printable(text) if isinstance(text, str) else text.plain)
+        self.has_proposed |= has_command(plain)
+        if not self.console.is_terminal:
+            self.console.file.write(f"{plain}\n")
+        elif isinstance(text, str):
+            self.console.print(Text(plain), soft_wrap=True)
         else:
-            self.console.file.write(f"{shown.plain}\n")
+            shown = text if plain == text.plain else Text(plain, style=text.style)
+            self.console.print(shown, soft_wrap=True)
 
     def table(
         self, columns: Sequence[Column | str], rows: Iterable[Sequence[object]], nothing: str = ""
@@ -73,10 +74,9 @@ class Printer:
             return
         heads = [one if isinstance(one, Column) else Column(one) for one in columns]
         kept, widths = _fit(heads, cells, self.width)
-        shown = [[Text(heads[n].name.upper(), style="bold") for n in kept]]
-        shown += [[row[n] for n in kept] for row in cells]
-        for row in shown:
-            self._row(row, widths)
+        self._row([heads[n].name.upper() for n in kept], widths, "bold")
+        for row in cells:
+            self._row([row[n] for n in kept], widths)
         left_out = [head.name for n, head in enumerate(heads) if n not in kept]
         if left_out:
             note = (
@@ -110,9 +110,13 @@ class Printer:
             for line in ([text] if has_command(text.plain) else self._wrapped(text, width))
         ]
 
-    def _row(self, cells: Sequence[Text], widths: Sequence[int]) -> None:
+    def _row(self, cells: Sequence[str], widths: Sequence[int], style: str = "") -> None:
+        if self.width is None:  # a pipe needs no `Text`, which costs ten times as much
+            pairs = zip(cells, widths, strict=True)
+            self.line(GAP.join([one + " " * (n - cell_len(one)) for one, n in pairs]).rstrip())
+            return
         wrapped = [
-            [cell] if self.width is None else self._wrapped(cell, width)
+            self._wrapped(Text(cell, style=style or self._styles.get(cell, "")), width)
             for cell, width in zip(cells, widths, strict=True)
         ]
         for n in range(max(len(lines) for lines in wrapped)):
@@ -131,23 +135,27 @@ class Printer:
             line.rstrip()
         return lines
 
-    def _cell(self, value: object) -> Text:
-        text = self._text(value)
+    def _cell(self, value: object) -> str:
+        text = _plain(value)
         if self.width is not None and len(text) > LONGEST_CELL:
-            return Text(f"{text.plain[: LONGEST_CELL - 1]}…")
+            return f"{text[: LONGEST_CELL - 1]}…"
         return text
 
     def _text(self, value: object) -> Text:
-        text = "-" if value in {"", None} else printable(str(value))
+        text = _plain(value)
         return Text(text, style=self._styles.get(text, ""))
 
 
+def _plain(value: object) -> str:
+    return "-" if value in {"", None} else printable(str(value))
+
+
 def _fit(
-    heads: Sequence[Column], cells: Sequence[Sequence[Text]], width: int | None
+    heads: Sequence[Column], cells: Sequence[Sequence[str]], width: int | None
 ) -> tuple[list[int], list[int]]:
     """Return the columns that are shown, and their widths."""
     natural = [
-        max(cell_len(head.name), *(row[n].cell_len for row in cells))
+        max(cell_len(head.name), *(cell_len(row[n]) for row in cells))
         for n, head in enumerate(heads)
     ]
     kept = list(range(len(heads)))

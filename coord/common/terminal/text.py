@@ -12,6 +12,8 @@ _ERRNO = re.compile(r"^\[Errno \d+\] ")
 
 def printable(text: str) -> str:
     """Return text without control characters. Line breaks and the like are shown as escapes."""
+    if text.isprintable():
+        return text
     return "".join(c if c.isprintable() else _escape(c) for c in text)
 
 
