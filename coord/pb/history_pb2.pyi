@@ -89,7 +89,7 @@ class HistoryGap(_message.Message):
     def __init__(self, from_unix_ms: _Optional[int] = ..., to_unix_ms: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class ListRunsRequest(_message.Message):
-    __slots__ = ("kind", "queue", "type", "states", "labels", "error", "since_unix_ms", "until_unix_ms", "workflow_id", "parent_task_id", "limit", "before_revision", "roots", "summarize")
+    __slots__ = ("kind", "queue", "type", "states", "labels", "error", "since_unix_ms", "until_unix_ms", "workflow_id", "parent_task_id", "limit", "before_revision", "roots", "summarize", "details")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -111,6 +111,7 @@ class ListRunsRequest(_message.Message):
     BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
     ROOTS_FIELD_NUMBER: _ClassVar[int]
     SUMMARIZE_FIELD_NUMBER: _ClassVar[int]
+    DETAILS_FIELD_NUMBER: _ClassVar[int]
     kind: str
     queue: str
     type: str
@@ -125,23 +126,26 @@ class ListRunsRequest(_message.Message):
     before_revision: int
     roots: bool
     summarize: bool
-    def __init__(self, kind: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., states: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., workflow_id: _Optional[str] = ..., parent_task_id: _Optional[str] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ..., roots: _Optional[bool] = ..., summarize: _Optional[bool] = ...) -> None: ...
+    details: bool
+    def __init__(self, kind: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., states: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., workflow_id: _Optional[str] = ..., parent_task_id: _Optional[str] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ..., roots: _Optional[bool] = ..., summarize: _Optional[bool] = ..., details: _Optional[bool] = ...) -> None: ...
 
 class ListRunsResponse(_message.Message):
-    __slots__ = ("header", "runs", "next_before_revision", "gaps", "enabled", "roots")
+    __slots__ = ("header", "runs", "next_before_revision", "gaps", "enabled", "roots", "details")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     RUNS_FIELD_NUMBER: _ClassVar[int]
     NEXT_BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
     GAPS_FIELD_NUMBER: _ClassVar[int]
     ENABLED_FIELD_NUMBER: _ClassVar[int]
     ROOTS_FIELD_NUMBER: _ClassVar[int]
+    DETAILS_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     runs: _containers.RepeatedCompositeFieldContainer[Run]
     next_before_revision: int
     gaps: _containers.RepeatedCompositeFieldContainer[HistoryGap]
     enabled: bool
     roots: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[Run, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: _Optional[bool] = ..., roots: _Optional[bool] = ...) -> None: ...
+    details: _containers.RepeatedCompositeFieldContainer[GetRunResponse]
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[Run, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: _Optional[bool] = ..., roots: _Optional[bool] = ..., details: _Optional[_Iterable[_Union[GetRunResponse, _Mapping]]] = ...) -> None: ...
 
 class GetRunRequest(_message.Message):
     __slots__ = ("task_id", "workflow_id", "omit_values", "offset", "attempts_only", "keep_inputs", "turns_back", "create_revision", "outcome_only", "summarize")

@@ -943,24 +943,28 @@ class ClearCacheResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., removed: _Optional[int] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class ListQueuesRequest(_message.Message):
-    __slots__ = ("queue", "limit", "after_queue")
+    __slots__ = ("queue", "limit", "after_queue", "summarize")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     AFTER_QUEUE_FIELD_NUMBER: _ClassVar[int]
+    SUMMARIZE_FIELD_NUMBER: _ClassVar[int]
     queue: str
     limit: int
     after_queue: str
-    def __init__(self, queue: _Optional[str] = ..., limit: _Optional[int] = ..., after_queue: _Optional[str] = ...) -> None: ...
+    summarize: bool
+    def __init__(self, queue: _Optional[str] = ..., limit: _Optional[int] = ..., after_queue: _Optional[str] = ..., summarize: _Optional[bool] = ...) -> None: ...
 
 class ListQueuesResponse(_message.Message):
-    __slots__ = ("header", "queues", "more")
+    __slots__ = ("header", "queues", "more", "others")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
+    OTHERS_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     queues: _containers.RepeatedCompositeFieldContainer[QueueInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    others: QueueInfo
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueInfo, _Mapping]]] = ..., more: _Optional[bool] = ..., others: _Optional[_Union[QueueInfo, _Mapping]] = ...) -> None: ...
 
 class QueueStatsRequest(_message.Message):
     __slots__ = ("queue",)

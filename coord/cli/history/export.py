@@ -32,6 +32,7 @@ from coord.cli.history.views import note_gaps
 from coord.cli.output import note, pairs
 from coord.cli.remote import Remote
 from coord.client import Client, HistoryGap, NotFoundError, RunDetails
+from coord.client.history.detailed import detailed_page
 from coord.client.paging import PAGE_ROWS
 from coord.client.runs.turns import earlier_turns, restarts_in
 from coord.common.atomic_files import replacing
@@ -158,11 +159,12 @@ async def _matching(
 ) -> AsyncIterator[RunDetails]:
     before, gaps = 0, dict[HistoryGap, None]()
     while True:
-        page = await client.history.list(**filters, limit=min(left, PAGE_ROWS), before=before)
+        limit = min(left, PAGE_ROWS)
+        page, details = await detailed_page(client, **filters, limit=limit, before_revision=before)
         gaps |= dict.fromkeys(page.gaps)
         for run in page.runs:
             try:
-                found = await client.history.get(run.id, kind=run.kind)
+                found = details.get(run.revision) or await client.history.get(run.id, kind=run.kind)
             except NotFoundError:
                 skipped["the run expired or was erased during the export"] += 1
                 continue

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from coord.client.history.types import HistoryGap, Run, RunAttempt, RunDetails
+from coord.client.history.types import HistoryGap, Run, RunAttempt, RunDetails, RunPage
 from coord.client.tasks.convert import journal_entry
 from coord.client.workflows.convert import event_from, workflow_from
 from coord.pb import history_pb2 as pb
@@ -28,6 +28,11 @@ def attempts_from(pages: Sequence[pb.GetRunResponse]) -> list[RunAttempt]:
         for page in pages
         for one in page.attempts
     ]
+
+
+def page_from(reply: pb.ListRunsResponse) -> RunPage:
+    runs, gaps = tuple(map(run_from, reply.runs)), tuple(gaps_from(reply.gaps))
+    return RunPage(runs, reply.next_before_revision, gaps, reply.enabled)
 
 
 def details_from(pages: Sequence[pb.GetRunResponse]) -> RunDetails:

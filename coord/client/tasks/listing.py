@@ -7,14 +7,15 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from coord.client.blobs.large_values import has_pointers, still_there
 from coord.client.bulk.types import TaskFilter
-from coord.client.history.convert import gaps_from, run_from
+from coord.client.history.convert import page_from
 from coord.client.history.history import LIST_RUNS
 from coord.client.history.types import RunPage
 from coord.client.paging import PAGE_ROWS, Pager
 from coord.client.tasks.convert import task_from
+from coord.client.tasks.queues import LIST_QUEUES, queue_from
 from coord.client.tasks.tasks import LIST_TASKS
 from coord.client.transport.stale import Stale
-from coord.client.types import Task, TaskState
+from coord.client.types import QueueInfo, Task, TaskState
 from coord.pb import history_pb2
 from coord.pb import task_pb2 as pb
 
@@ -121,6 +122,10 @@ async def summarize_history(
 ) -> tuple[RunPage, list[bytes]]:
     """Return one page of the history, and the preview of each run."""
     reply = await client._core.read(LIST_RUNS, request, None)
-    runs, gaps = tuple(map(run_from, reply.runs)), tuple(gaps_from(reply.gaps))
-    page = RunPage(runs, reply.next_before_revision, gaps, reply.enabled)
-    return page, [one.preview for one in reply.runs]
+    return page_from(reply), [one.preview for one in reply.runs]
+
+
+async def summarize_queues(client: Client) -> list[QueueInfo]:
+    """Return the busiest queues, and one without a name that has the task counts of the others."""
+    reply = await client._core.read(LIST_QUEUES, pb.ListQueuesRequest(summarize=True), None)
+    return [queue_from(one) for one in (*reply.queues, reply.others)]

@@ -58,7 +58,7 @@ class Queues:
         """Return all queues, sorted by name."""
         request = pb.ListQueuesRequest()
         pager = Pager(self._core, timeout_ms, stale=stale)
-        return await pager.collect(LIST_QUEUES, request, "queues", _queue, after_queue="queue")
+        return await pager.collect(LIST_QUEUES, request, "queues", queue_from, after_queue="queue")
 
     async def get(
         self, queue: str, *, stale: Stale | None = None, timeout_ms: Duration | None = None
@@ -68,7 +68,7 @@ class Queues:
         reply = await self._core.read(LIST_QUEUES, request, timeout_ms, stale=stale)
         for info in reply.queues:
             if info.queue == queue:
-                return _queue(info)
+                return queue_from(info)
         raise NotFoundError(f"queue {queue!r} not found", "QUEUE_NOT_FOUND")
 
     async def task_types(
@@ -229,7 +229,7 @@ class Queues:
         await self._core.write(PAUSE_QUEUE, build, timeout_ms)
 
 
-def _queue(info: pb.QueueInfo) -> QueueInfo:
+def queue_from(info: pb.QueueInfo) -> QueueInfo:
     return QueueInfo(
         queue=info.queue,
         paused=info.paused,

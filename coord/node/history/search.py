@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from coord.common.records import NamedTuple
@@ -29,6 +29,7 @@ MAX_EXAMINED: Final = 30_000
 LAST: Final = (1 << 63) - 1
 PREVIEW_BYTES: Final = 512
 _MAX_BODY_BYTES: Final = 128 * 1024  # that is read for a preview: a few hundred steps
+_SMALL_BODY_BYTES: Final = 32 * 1024
 _MAX_LEASES: Final = 1_000
 _FURTHER_HEADS: Final = (200, 250, 500)  # in each later read of `list_matching`
 
@@ -131,6 +132,25 @@ def recorded_payloads(
         }:
             found |= store.attempt(extent, _payloads_in, segment, wanted, since_ms) or {}
     return found
+
+
+def small_runs(store: Store, heads: Sequence[Head]) -> list[Found]:
+    """Return the records of those listed runs that are stored whole in a few kilobytes."""
+    found: dict[int, Found] = {}
+    for extent, segment in store.newest_first():
+        serials = range(extent.first_serial, extent.last_serial + 1)
+        wanted = {h.serial: h for h in heads if h.serial in serials and h.revision not in found}
+        runs = [(serial, head.revision) for serial, head in wanted.items()]
+        rows = store.attempt(extent, segment.runs_at, runs, _SMALL_BODY_BYTES) if runs else None
+        for sealed_head, body in rows or ():
+            stored = unsealed(sealed_head)
+            if not isinstance(stored[0], int):  # see `coord.node.history.blocks`
+                for member, one in zip(stored[1], unsealed(body), strict=True):
+                    if head := member and wanted.get(member[0]):
+                        found[head.revision] = Found([Stored(head, "")], Stored(head, ""), one)
+            elif (head := wanted.get(Head(*stored).serial)) and not root_of(body):
+                found[head.revision] = _find(store, head.namespace, head.serial, 0)
+    return [one for head in heads if (one := found.get(head.revision)) and one.run is not None]
 
 
 def _payloads_in(segment: Segment, wanted: Mapping[int, int], since_ms: int) -> dict[int, Value]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import random
 from collections import Counter
 from pathlib import Path
 from typing import Any
@@ -12,7 +13,8 @@ import pytest
 
 from agentnode import Agent, Context
 from coord.cli.exits import CommandError
-from coord.client import NotFoundError
+from coord.client import NotFoundError, TaskSpec
+from coord.client.history.detailed import detailed_page
 from coord.client.runs.turns import earlier_turns
 from coord.testing import LocalCluster
 from tests.support.history import finish
@@ -179,3 +181,24 @@ async def test_a_task_that_never_started_is_no_case() -> None:
         cases, skipped = await exported(cluster, "")
         assert [one["name"] for one in cases] == [started]
         assert skipped == {"the task was cancelled or superseded before it started": 1}
+
+
+async def test_small_runs_come_with_their_page(cluster: LocalCluster) -> None:
+    client = cluster.client
+    await client.tasks.submit_many([TaskSpec("batch", b"%d" % n) for n in range(70)])
+    claimed = await client.tasks.claim(["batch"], max_tasks=70)
+    await client.tasks.complete_many([(one, one.payload * 2) for one in claimed])
+    await client.history.erase(claimed[3].task_id)
+    await finish(client, error="broken")
+    await finished(cluster, "text", "bytes")
+    large = [await finish(client, payload=random.Random(n).randbytes(700_000)) for n in range(2)]
+    for _ in range(3):
+        await finish(client)
+    page, details = await detailed_page(client, limit=1_000)
+    assert page == await client.history.list(limit=1_000)
+    assert 3 <= len(details) < len(page.runs)  # the large values end the details
+    page, details = await detailed_page(client, before_revision=page.runs[4].revision)
+    assert len(details) == len(page.runs) == 71
+    assert not {one.run.id for one in details.values()} & set(large)
+    for run in page.runs:
+        assert details[run.revision] == await client.history.get(run.id)

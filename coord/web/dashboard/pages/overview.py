@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from coord.client import ActivityPoint, ClusterStatus, MemberStatus, QueueInfo, TaskState
+from coord.client.tasks.listing import summarize_queues
 from coord.web.dashboard.charts import Series, chart, short
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.section import Section
@@ -62,7 +63,7 @@ async def overview(visit: Visit) -> dict[str, object]:
     if status is not None and not status.leader:  # the other reads would wait for one
         return context
     queues, points = await asyncio.gather(
-        optional(client.queues.list()), optional(client.queues.activity(_WINDOWS[window]))
+        optional(summarize_queues(client)), optional(client.queues.activity(_WINDOWS[window]))
     )
     if queues is not None:
         context["work"] = _work(queues)
@@ -125,7 +126,8 @@ async def _has_parked(visit: Visit, ready: int) -> bool:
 
 
 def _work(queues: Sequence[QueueInfo]) -> dict[str, object]:
-    busiest = sorted(queues, key=lambda one: (-one.ready, -one.claimed, one.queue))
+    named = [one for one in queues if one.queue]
+    busiest = sorted(named, key=lambda one: (-one.ready, -one.claimed, one.queue))
     return {
         "ready": sum(one.ready for one in queues),
         "running": sum(one.claimed for one in queues),

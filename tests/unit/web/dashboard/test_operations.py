@@ -53,6 +53,22 @@ def test_a_short_series_fills_only_its_part_of_the_window() -> None:
     assert [short(one) for one in (0.033, 999.6, 1_250_000)] == ["0.03", "1k", "1.25M"]
 
 
+async def test_the_overview_adds_up_the_queues_that_it_does_not_list() -> None:
+    async with dashboard() as d:
+        tasks = d.cluster.client.tasks
+        await tasks.submit("q0500")
+        await d.cluster.advance(30)
+        await tasks.submit_many([TaskSpec(f"q{n:04}") for n in range(1_200) if n != 500])
+        busy = ["q0001", "q0002", "q0003", "q1100", "q1101"]
+        await tasks.submit_many([TaskSpec(one) for n, one in enumerate(busy) for _ in range(n + 1)])
+        await tasks.submit("q0700", delay_ms=60_000)
+        await tasks.claim(["q0800"])
+        page = await d.get("/")
+        assert [one for one in page.texts("td") if one.startswith("q")] == busy[::-1]
+        for shown in ("Running 1 ", "Ready 1,214 oldest: 30", "Waiting 1 "):
+            assert shown in page.text
+
+
 async def test_the_overview_shows_alarms_and_lag_without_a_leader(monkeypatch) -> None:
     async with dashboard() as d:
         status = await d.cluster.client.cluster.status()

@@ -22,17 +22,20 @@ from coord.node.history.capture import lease_end
 from coord.node.history.records import STATES, TASK, WORKFLOW, Head, LeaseEnd, TaskBody
 from coord.node.history.search import (
     LAST,
+    Found,
     Page,
     find_task,
     find_turn,
     find_workflow,
     list_matching,
     list_runs,
+    small_runs,
 )
 from coord.node.history.store import Store
 from coord.node.history.terms import Filter
 from coord.node.rpc.call import Call, Method, read_method
 from coord.node.rpc.needs import reads
+from coord.node.rpc.paging import MAX_PAGE_BYTES
 from coord.node.rpc.services.context import Backend, checked
 from coord.node.rpc.services.history.costs import cost_method
 from coord.node.rpc.services.history.messages import (
@@ -106,7 +109,7 @@ class HistoryService:
         wanted = wanted._replace(since_ms=max(wanted.since_ms, history.since_ms))
         limit = min(
             page_limit(state.limits, request.limit),
-            MAX_PREVIEWS if request.summarize else _MAX_RUNS,
+            MAX_PREVIEWS if request.summarize or request.details else _MAX_RUNS,
         )
         before = min(request.before_revision, LAST)
         caller = self._backend.rules.caller(call)
@@ -135,6 +138,9 @@ class HistoryService:
             enabled=history.tables.records((call.namespace, request.queue)),
             roots=request.roots,
         )
+        if request.details:
+            small = await history.read(partial(small_runs, heads=page.heads[: len(runs)]))
+            await self._add_details(response, small, call)
         return self._backend.show(response)
 
     async def get(self, call: Call) -> bytes:
@@ -196,6 +202,19 @@ class HistoryService:
             cost_labels=[label for label, _ in totals.tracked(namespace)],
         )
         return self._backend.show(response)
+
+    async def _add_details(
+        self, response: pb.ListRunsResponse, runs: Iterable[Found], call: Call
+    ) -> None:
+        """Add runs for as long as they fit."""
+        whole, caller = pb.GetRunRequest(), self._backend.rules.caller(call)
+        left = MAX_PAGE_BYTES - response.ByteSize()
+        for found in runs:
+            one = await self._backend.with_values(call, partial(run_response, found, whole, caller))
+            left -= one.ByteSize()
+            if left < 0 or one.next_offset:
+                return
+            response.details.append(one)
 
     def _check_reader(self, call: Call, head: Head) -> None:
         thing, name = (Thing.QUEUE, head.queue) if head.queue else (Thing.WORKFLOW, head.type)

@@ -42,6 +42,7 @@ from coord.node.rpc.services.tasks.messages import (
     task_info,
 )
 from coord.node.rpc.services.tasks.payloads import PayloadReader
+from coord.node.rpc.services.tasks.queue_summary import summarize_queues
 from coord.node.rpc.services.tasks.search import search_tasks
 from coord.node.rpc.services.tasks.waits import TaskWaits
 from coord.node.rpc.value_reads import ValueReader
@@ -260,6 +261,8 @@ class TaskService:
                 queues.list_queues(state, request.queue, backend.clock.now_ms(), namespace)
             )
             return backend.show(pb.ListQueuesResponse(queues=[queue_info(one) for one in found]))
+        if request.summarize:
+            return backend.show(await summarize_queues(backend, namespace))
 
         def show(name: str) -> pb.QueueInfo:
             queue = backend.state.queues[namespace, name]
