@@ -55,14 +55,14 @@ def skip_time(duration_ms: int) -> None:
 
 
 class _Mallinfo(ctypes.Structure):
-    _fields_ = [(name, ctypes.c_size_t) for name in ["a", "b", "c", "d", "mapped", "e", "f", "used", "g", "h"]]
+    _fields_ = [(f"f{number}", ctypes.c_size_t) for number in range(10)]
 
 
 def allocated() -> int:
     """Return the bytes that C code holds, according to glibc."""
     _LIBC.mallinfo2.restype = _Mallinfo
     found = _LIBC.mallinfo2()
-    return found.mapped + found.used
+    return found.f4 + found.f7  # hblkhd and uordblks
 
 
 QUESTIONS = {

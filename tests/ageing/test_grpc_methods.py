@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Any
 
 import grpc.aio
@@ -254,21 +255,21 @@ async def test_calls_that_wait(cluster: Cluster, role: str, ending: str) -> None
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs glibc")
-async def test_a_follower_frees_the_requests_of_cancelled_calls(cluster: Cluster) -> None:
+async def test_a_follower_frees_cancelled_calls(cluster: Cluster) -> None:
     async with cluster.client() as client:
         await client.topics.create("quiet")
-    padding, calls, sizes = 100_000, 50, []
+    calls, sizes = 250, []
     request = topic_pb2.ReadTopicRequest(topic="quiet", wait_ms=20_000).SerializeToString()
-    request += b"\xfa\x7f\xa0\x8d\x06" + bytes(padding)  # an unknown field of that length
     async with cluster.follower.channel() as channel:
-        for _ in range(5):
+        for _ in range(7):
             sent = [channel.unary_unary("/coord.v1.Topics/Read")(request) for _ in range(calls)]
             await has_calls(cluster.leader, calls)
             for call in sent:
                 assert call.cancel()
             assert_none(await cluster.cycles())
             sizes.append(await cluster.follower.process.ask("allocated"))
-    assert sizes[-1] - sizes[1] < calls * padding  # of three times as many
+    growth = sorted(after - before for before, after in pairwise(sizes[1:]))
+    assert growth[2] < calls * 600, growth  # the median; a cancelled unary call leaks 1,100 bytes
 
 
 async def opened_streams(client: Client, channel: Any) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """Forwarding of calls that may wait for long, and that callers therefore often cancel.
 
-grpcio leaks the request of a cancelled unary call, and the buffer of a cancelled read. So these
+grpcio leaks a kilobyte for each cancelled unary call, and also for a cancelled read. So these
 calls are sent as streams of one response, which look the same on the wire, and only the call is
 cancelled, never its read. That takes half as much CPU time again, so other calls stay unary."""
 
