@@ -1,4 +1,4 @@
-"""The agent run, and an agent that waits for a message, for `agentnode run`."""
+"""The agent run, long runs, and an agent that waits for a message, for `agentnode run`."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import os
 import socket
 
 from agentnode import Agent, Context
+from bench.apps import shapes
 from bench.apps.agent_work import QUEUE, STEPS, think
 
 LINGER_S = 3.0
@@ -25,6 +26,33 @@ async def agent_run(
     if suspend:
         await ctx.wait("resume")
     return text
+
+
+@agent.task(queue=QUEUE)
+async def tool(number: int, takes_ms: int) -> int:
+    if takes_ms:
+        await asyncio.sleep(takes_ms / 1_000)
+    return 1
+
+
+@agent.task(queue=QUEUE)
+async def shaped_run(ctx: Context, run: str, shape: str, rounds: int, port: int) -> int:
+    if shape == shapes.FAN_OUT:
+        return sum(await asyncio.gather(*[ctx.call(tool, number, 0) for number in range(rounds)]))
+    if shape == shapes.CHAT:
+        history: list[str] = []
+        for _ in range(rounds):
+            history.append(await ctx.step(shapes.answer, run, history, port, ctx.task_id))
+            history.append(await ctx.wait("message"))
+        return len(history) // 2
+    takes_ms = shapes.SLOW_CHILD_MS if shape == shapes.SLOW_CHILD else 0
+    for number in range(rounds):
+        await ctx.step(think, run, number, shapes.STEP_BYTES)
+        if shape == shapes.SLEEP:
+            await ctx.sleep(shapes.SLEEP_MS)
+        else:
+            await ctx.call(tool, number, takes_ms)
+    return rounds
 
 
 @agent.task(queue=QUEUE)

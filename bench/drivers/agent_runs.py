@@ -9,6 +9,7 @@ from typing import Any
 
 from bench.apps.agent_work import QUEUE, STEPS, reply
 from bench.drivers.base import Driver
+from bench.drivers.shapes import shaped_runs
 from bench.errors import BenchError
 from bench.harness.job import Job
 from bench.harness.load import Operation
@@ -53,6 +54,21 @@ class RestateDriver(Driver):
                 return text
 
         return checked_runs(job, run)
+
+    def op_shaped_run(self, job: Job) -> Operation:
+        node = job.connect["ingress"].split(",")[0]
+
+        async def run(name: str, port: int) -> int:
+            request = {"run": name, "shape": job.shape, "rounds": job.batch, "port": port}
+            async with self._session.post(f"{node}/Agent/shaped_run", json=request) as response:
+                return int(await response.json())
+
+        async def send(awakeable: str, text: str) -> None:
+            url = f"{node}/restate/awakeables/{awakeable}/resolve"
+            async with self._session.post(url, json=text) as response:
+                await response.read()
+
+        return shaped_runs(job, run, send)
 
 
 class TemporalDriver(Driver):

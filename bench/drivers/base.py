@@ -33,6 +33,7 @@ class Driver(ABC):
       itself.
     - `chain`: do the same with workflows of `CHAIN_STEPS` tasks, one after the other.
     - `agent_run`: run an agent whose steps each return `payload_bytes` of text, and wait for it.
+    - `shaped_run`: run an agent with `batch` rounds of one `shape`, and wait for it.
     - `ask`: start a workflow that waits for an approval.
     - `map`: run a workflow with a task for each of `batch` items, and wait for it.
     """

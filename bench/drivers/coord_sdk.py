@@ -6,9 +6,10 @@ import asyncio
 import itertools
 from contextlib import AsyncExitStack
 
-from bench.apps.coord_agent import agent, agent_run, listen
+from bench.apps.coord_agent import agent, agent_run, listen, shaped_run
 from bench.drivers.agent_runs import checked_runs
 from bench.drivers.base import Driver
+from bench.drivers.shapes import shaped_runs
 from bench.harness.job import Job
 from bench.harness.load import Operation, now
 from coord.client import Client, TaskState
@@ -63,6 +64,15 @@ class CoordSdkDriver(Driver):
             return await handle.result()
 
         return checked_runs(job, run)
+
+    def op_shaped_run(self, job: Job) -> Operation:
+        async def run(name: str, port: int) -> int:
+            return await (await shaped_run.submit(name, job.shape, job.batch, port)).result()
+
+        async def send(task_id: str, text: str) -> None:
+            await shaped_run.handle(task_id).signal("message", text)
+
+        return shaped_runs(job, run, send)
 
     def op_expiring_run(self, job: Job) -> Operation:
         """Perform one of `count` runs. After the last one, they expire at `rate` a second."""

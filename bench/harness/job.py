@@ -38,6 +38,7 @@ class Job:
     count: int = 0
     seed: int = 1
     model_call_s: float = 0.0  # the duration of each step of an agent run
+    shape: str = ""  # of a long run: see `bench.apps.shapes`
     window_s: float = 0.0  # if set, an open loop reports each window instead of one outcome
 
     def to_json(self) -> str:

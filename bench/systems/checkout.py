@@ -33,7 +33,7 @@ def link_checkout(root: Path, directory: Path) -> dict[str, str]:
 class CheckoutSystem(CoordSystem):
     """Nodes, workers and callers that import `coord` and `agentnode` from the directory `root`."""
 
-    operations = frozenset({"agent_run"})
+    operations = frozenset({"agent_run", "shaped_run"})
     name = "checkout"
 
     def __init__(self, root: Path) -> None:

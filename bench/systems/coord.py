@@ -45,6 +45,7 @@ class CoordSystem(System):
                 "map",
                 "ask",
                 "agent_run",
+                "shaped_run",
             ),
         }
     )

@@ -60,7 +60,7 @@ class RestateSystem(System):
     in Granian, which has more throughput than Hypercorn."""
 
     name = "restate"
-    operations = frozenset({"agent_run"})
+    operations = frozenset({"agent_run", "shaped_run"})
     server: ClassVar[str] = "granian"
 
     def __init__(self) -> None:
