@@ -137,6 +137,8 @@ class Watching:
             self._fail(subscription, _cancellation(response, subscription))
         elif response.created:
             subscription.confirm(response.header.revision)
+        elif not (response.events or response.fragment):
+            subscription.advance(response.header.revision)
         else:
             subscription.receive(response)
             if subscription.unread_bytes > MAX_UNREAD_BYTES:
@@ -174,16 +176,19 @@ class _Link:
         if self._progress is not None:
             return
         if not clock.sure_contact_ms or any(one.wants_progress for one in subscriptions):
-            request = pb.WatchRequest(progress_request=pb.WatchProgressRequest())
             loop = asyncio.get_running_loop()
-            self._progress = loop.call_later(PROGRESS_EVERY_S, self._send, request)
+            self._progress = loop.call_later(PROGRESS_EVERY_S, self._ask_for_progress)
+
+    def _ask_for_progress(self) -> None:
+        """Ask again later in any case, because a watch from a future revision gets no answer."""
+        self._send(pb.WatchRequest(progress_request=pb.WatchProgressRequest()))
+        self._progress = None
+        self.ask_for_progress_later(self.watches.values())
 
     def on_progress(self, revision: int) -> None:
         for subscription in self.watches.values():
             if subscription.is_confirmed:
                 subscription.advance(revision)
-        self._progress = None
-        self.ask_for_progress_later(self.watches.values())
 
     async def read(self) -> pb.WatchResponse:
         """Return the next response. Raises CoordError."""

@@ -105,7 +105,8 @@ async def test_watchers_continue_through_a_snapshot(world: World) -> None:
         created = await world.stream.create(key=b"k", start_revision=start)
         assert created.header.revision == first
     replica.restore(after)
-    await world.stream.sync()
+    notices = [await world.stream.sync(), await world.stream.notice()]
+    assert {one.watch_id for one in notices} == {0, 1}
     later = [await world.kv.put("k", "") for _ in range(2)]
     await world.stream.sync()
     expected = [missed + later, missed[1:] + later, later[1:]]
@@ -140,6 +141,16 @@ async def test_a_lagging_node_reports_no_progress_before_a_start_revision(
     await asyncio.sleep(1)
     await world.kv.put("other", "")
     assert (await notice).header.revision == revision + 1
+
+
+async def test_a_watch_from_the_future_gets_no_notice_before_its_start(world: World) -> None:
+    revision = await world.kv.put("other", "")
+    await world.stream.create(key=b"k", start_revision=revision + 3)
+    await world.stream.create(key=b"k")
+    for watch_id in (1, 1, -1):
+        notice = await world.stream.sync()
+        assert (notice.watch_id, notice.header.revision) == (watch_id, revision)
+        revision = await world.kv.put("other", "")
 
 
 async def test_periodic_notices_continue_after_a_half_close(world: World) -> None:

@@ -109,6 +109,7 @@ class WatchStream(EtcdStream):
         self._ceiling = _NO_CEILING
         self._parked: list[Watcher] = []  # ready, but only with events above the ceiling
         self._future_start = (0, 0.0)  # the highest start revision, and when it was requested
+        self._future_starts: dict[int, int] = {}  # by watch ID, if in the future when requested
         self._retry: asyncio.TimerHandle | None = None
         self._writer = self._loop.create_task(self._write_all())
         self._writer.add_done_callback(self._on_writer_done)
@@ -153,6 +154,7 @@ class WatchStream(EtcdStream):
         if watcher.next_revision > state.key_revision + 1:
             highest = max(self._future_start[0], watcher.next_revision)
             self._future_start = (highest, self._loop.time())
+            self._future_starts[watcher.watch_id] = watcher.next_revision
         if watcher.behind:
             self._wake(watcher)
         if self._owed:
@@ -199,6 +201,7 @@ class WatchStream(EtcdStream):
 
     def _forget(self, watcher: Watcher) -> None:
         self._shared.quiet_since.pop(watcher, None)
+        self._future_starts.pop(watcher.watch_id, None)
         self._hub.remove(watcher, self.handle.owner)
 
     def check_rights(self) -> None:
@@ -252,13 +255,16 @@ class WatchStream(EtcdStream):
         self._ready.extend(self._parked)
         self._parked.clear()
 
-    def _progress(self) -> bytes:
-        notice = pb.WatchResponse(watch_id=_NO_ID).SerializeToString()
-        message = self._shared.header(self._ceiling) + notice
+    def _answer_progress_request(self) -> None:
+        """A notice to the whole stream would make a watcher that starts later resume before its
+        start. If there is one, each of the others gets its own notice."""
+        header, starts = self._shared.header(self._ceiling), self._future_starts
+        later = {watch_id for watch_id, start in starts.items() if start > self._ceiling + 1}
+        for watch_id in self._watchers.keys() - later if later else (_NO_ID,):
+            self._notices.append(header + pb.WatchResponse(watch_id=watch_id).SerializeToString())
         self._owed -= 1
         if not self._owed:
             self._unpark()
-        return message
 
     # ---- responses
 
@@ -283,7 +289,8 @@ class WatchStream(EtcdStream):
             elif self._ready:
                 await self._serve(self._ready.popleft())
             elif self._ceiling != _NO_CEILING:
-                await self._write(self._progress())
+                self._answer_progress_request()
+                await asyncio.sleep(0)
             else:
                 self._work.clear()
                 await self._work.wait()
