@@ -31,7 +31,9 @@ export class Client {
   constructor(options: ClientOptions = {}) {
     const access = accessOf(options);
     this.access = () => access;
-    this.#sessions = new Sessions(new Transport(access, options.timeoutMs ?? 30_000), { ttlMs: 60_000 });
+    const timeoutMs = options.timeoutMs ?? 30_000;
+    if (!(timeoutMs >= 0)) throw new RangeError(`timeoutMs must be a number of milliseconds, but is ${timeoutMs}`);
+    this.#sessions = new Sessions(new Transport(access, timeoutMs), { ttlMs: 60_000 });
   }
 
   /** Submits a task. A repeated `idempotencyKey` returns the first run. */

@@ -91,7 +91,7 @@ export function duration(ms: number, what: string): number {
 
 /** Converts an option for a 64-bit field of a request. */
 export function uint64(value: number | undefined, what: string): bigint {
-  const number = Number(value || 0);
+  const number = Number(value ?? 0);
   if (Number.isSafeInteger(number) && number >= 0) return BigInt(number);
   throw new RangeError(`${what} must be a whole number that is not negative, but is ${value}`);
 }

@@ -273,7 +273,7 @@ describe("locks and keys", { concurrency: true }, () => {
 
 describe("encodings and options", () => {
   it("rejects a duration that a request cannot carry, and names it", async () => {
-    for (const delayMs of [-1, 0.5, Infinity]) {
+    for (const delayMs of [-1, 0.5, Infinity, NaN]) {
       await assert.rejects(
         start(() => 1, { delayMs }),
         { name: "RangeError", message: /^delayMs must be a whole number/ },
