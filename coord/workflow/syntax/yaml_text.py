@@ -35,6 +35,7 @@ _GROUPED: Final = re.compile(
     r"[-+]?(?:0[box].*|(?:[1-9]\d{0,2}(?:_\d{3})+|\d*)"
     r"(?:\.(?:(?:\d{3}_)+\d{1,3}|\d*))?(?:[eE][-+]?\d+)?)"
 )
+_LOSES_A_CHARACTER: Final = re.compile(r"\+|-?0[0-9]")  # a phone number or a postal code
 _DECIMAL: Final = re.compile(r"(?:\+|(-))?([0-9]*+)\.?([0-9]*+)([eE][-+]?[0-9]+)?")
 _PLAIN: Final = frozenset({f"{_CORE}{name}" for name in ("null", "bool", "int", "float")})
 _DATA: Final = frozenset({f"{_CORE}map", f"{_CORE}seq", "!"})
@@ -138,6 +139,12 @@ def _scalar(event: Any, reader: YAML) -> Scalar:
         raise fatal("this number has too many digits: put it in quotes", mark)
     if not event.tag and "_" in event.value and not _GROUPED.fullmatch(event.value):
         return Scalar(mark, event.value, anchor)
+    if not event.tag and tag in _NUMBERS and _LOSES_A_CHARACTER.match(event.value):
+        raise fatal(
+            f"as a number, {event.value[:60]} would lose its leading {event.value.lstrip('-')[0]}: "
+            "put it in quotes if it is text, or else remove that character",
+            mark,
+        )
     try:
         value = reader.constructor.construct_object(ScalarNode(tag, event.value))
     except ValueError, LookupError, OverflowError, YAMLError:

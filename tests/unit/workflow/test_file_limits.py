@@ -47,6 +47,13 @@ def test_a_block_can_keep_its_trailing_blank_lines() -> None:
     assert args_of("|+\n      a\n\n") == "a\n\n"
 
 
+@pytest.mark.parametrize("number", ["01067", "-007", "00.5", "089", "+4930555012", "+1.5"])
+def test_a_number_must_not_lose_its_first_character(number: str) -> None:
+    with pytest.raises(DefinitionError, match=r"would lose its leading [0+]: put it in quotes"):
+        args_of(f"[{number}]")
+    assert args_of(f"['{number}', 0, 0.5, -0.5, 1e+03, 0o17]") == [number, 0, 0.5, -0.5, 1000, 15]
+
+
 def test_underscores_make_a_number_only_between_thousands() -> None:
     texts = ["2024_01", "2024_001", "1_0", "01_000", "1.2_3", "1_000_", "="]
     assert args_of(f"[{', '.join(texts)}]") == texts
