@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,8 @@ from examples.coding_agents.process import agent_process
 from examples.coding_agents.proxy import model_proxy
 
 START_TIMEOUT_S = 120
+LABEL = re.compile(r"\(This is turn \d+\.\)")  # see `_label`
+NEEDS_LOGIN = acp.RequestError.auth_required().code
 
 Call = dict[str, Any]
 
@@ -58,6 +61,8 @@ async def take_turn(
         # A TaskGroup wraps its errors. coord needs the first one itself, to tell from its type
         # whether to retry, to fail or to wait for the budget.
         error = group.exceptions[0]
+    if isinstance(error, acp.RequestError) and error.code == NEEDS_LOGIN and not client.model_error:
+        error = PermanentError(f"{agent} needs a login: configure it to use an API key. {error}")
     if client.model_error and isinstance(error, acp.RequestError):
         error = ConnectionError(f"{client.model_error}, and the agent has given up: {error}")
     if client.approved and isinstance(error, Exception) and not isinstance(error, PermanentError):
@@ -75,8 +80,10 @@ class Client:
         self._ctx = ctx
         self._is_loading = True
         self._text = ""  # the replayed history, and then the answer
+        self._prompts = ""  # those of the replayed history since its last answer
         self._calls: dict[str, dict[str, Any]] = {}  # the agent reports each one in parts
         self._wants: Call | None = None
+        self._cannot_allow = False
 
     def on_connect(self, connection: acp.Agent) -> None:
         self._connection = connection
@@ -98,7 +105,8 @@ class Client:
         except acp.RequestError as error:
             raise PermanentError(f"{lost}: {error} {error.data or ''}") from error
         # An agent replays the history while it loads. Some accept a damaged one without an error.
-        _, found, after = self._text.rpartition(_label(previous.number))
+        history = self._text + "".join(LABEL.findall(self._prompts))
+        _, found, after = history.rpartition(_label(previous.number))
         # The last 40 characters show that the answer was saved to its end. An agent need not
         # save an answer that was interrupted.
         is_interrupted = previous.wants or previous.is_cut_off
@@ -108,11 +116,13 @@ class Client:
         return previous.session_id
 
     async def send(self, connection: acp.Agent, session_id: str, number: int, prompt: str) -> Turn:
-        self._is_loading, self._text = False, ""
+        self._is_loading, self._text, self._prompts = False, "", ""
         self._show(f"> {prompt}\n")
         text = schema.TextContentBlock(type="text", text=f"{prompt}\n\n{_label(number)}")
         reason = (await connection.prompt(session_id=session_id, prompt=[text])).stop_reason
         is_cut_off = reason in ("max_tokens", "max_turn_requests")
+        if self._cannot_allow:
+            raise PermanentError("the agent offers no permission for one call: use one that does")
         if not (reason == "end_turn" or is_cut_off or self._wants):
             raise PermanentError(f"the agent has stopped before it finished: {reason}")
         self._show("\n" if self._text else "")
@@ -123,9 +133,12 @@ class Client:
             case schema.ToolCallStart() | schema.ToolCallProgress():
                 self._note(update)
             case schema.UserMessageChunk(content=schema.TextContentBlock(text=text)):
-                self._text += text if self._is_loading else ""
+                # Only the labels matter. After a compaction, an agent may prompt itself within
+                # an answer, and show that only when it replays the history.
+                self._prompts += text if self._is_loading else ""
             case schema.AgentMessageChunk(content=schema.TextContentBlock(text=text)):
-                self._text += text
+                self._text += "".join(LABEL.findall(self._prompts)) + text
+                self._prompts = ""
                 self._show("" if self._is_loading else text)
 
     async def request_permission(
@@ -142,6 +155,7 @@ class Client:
             allowed = schema.AllowedOutcome(outcome="selected", option_id=once)
             return schema.RequestPermissionResponse(outcome=allowed)
         self._wants = self._wants or call
+        self._cannot_allow |= once is None  # an approval could never be used
         await self._connection.cancel(session_id=session_id)
         return schema.RequestPermissionResponse(outcome=schema.DeniedOutcome(outcome="cancelled"))
 

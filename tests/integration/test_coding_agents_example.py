@@ -83,6 +83,7 @@ async def test_an_approval_permits_one_equal_call(calls, expected):
     ("history", "is_whole"),
     [
         ([PROMPT, ("agent", "All\n"), ("agent", "done.")], True),
+        ([PROMPT, ("agent", "All"), ("user", "Go on."), ("agent", "done.")], True),
         ([], False),
         ([("user", "Hi (This is turn 1.)"), ANSWER], False),
         ([ANSWER, PROMPT], False),
@@ -96,6 +97,26 @@ async def test_a_session_must_have_its_last_turn(history, is_whole):
     else:
         with pytest.raises(PermanentError, match="turn 2 is missing or incomplete"):
             await opening
+
+
+async def test_an_agent_must_offer_a_permission_for_one_call():
+    client, agent = connected()
+
+    async def ask(**_):
+        asked = schema.ToolCallUpdate(tool_call_id="1", **CALL)
+        await client.request_permission("s", asked, OPTIONS[::2])
+        return SimpleNamespace(stop_reason="cancelled")
+
+    agent.prompt.side_effect = ask
+    with pytest.raises(PermanentError, match="no permission for one call"):
+        await client.send(agent, "s", 1, "Hi")
+
+
+async def test_an_agent_that_needs_a_login_is_not_retried(tmp_path, monkeypatch):
+    monkeypatch.setattr(Client, "open_session", AsyncMock(side_effect=RequestError.auth_required()))
+    ctx = SimpleNamespace(exec=lambda *_, **__: asyncio.Event().wait())
+    with pytest.raises(PermanentError, match="my-agent needs a login"):
+        await turns.take_turn(ctx, tmp_path, "my-agent", Turn(), "Hi")
 
 
 async def test_an_agent_that_cannot_load_its_session_is_an_error():
