@@ -65,7 +65,7 @@ from agentnode.worker.worker import Worker
 from coord.client.transport.endpoints import endpoints_of
 from coord.common.durations import parse_ms
 from coord.common.processes.file_limit import allow_many_files, restore_file_limit
-from coord.common.terminal.arguments import WordsCommand, warn_of_taken_options
+from coord.common.terminal.arguments import WordsCommand, refuse_taken_options
 from coord.common.terminal.interrupts import take_interrupts
 from coord.common.terminal.options import version_of
 from coord.common.terminal.systems import is_posix, needs_posix
@@ -223,8 +223,8 @@ def _with_process(body: Callable[..., None]) -> Callable[..., None]:
     def command(context: typer.Context, **values: Any) -> None:
         identity.release_keys()  # before the application or the embedded store can inherit them
         process = Process(**{name: values.pop(name) for name in shared})
-        if not process.parent_pid:  # the supervisor has warned, and has added options of its own
-            warn_of_taken_options(context, values.get("command"))
+        if not process.parent_pid:  # the supervisor has checked, and has added options of its own
+            refuse_taken_options(context, values.get("command"))
         source = context.get_parameter_source("slots")
         process.has_default_slots = source is not None and source.name == "DEFAULT"
         process.origin, process.endpoints = reach(

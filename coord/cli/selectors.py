@@ -16,12 +16,18 @@ _READ_ONLY: Final = frozenset(
     {"approvals", "check", "cost", "dead-letters", "explain", "export", "files", "find", "follow"}
     | {"get", "graph", "history", "journal", "keys", "leader", "list", "logs", "members", "observe"}
     | {"parked", "results", "runs", "show", "stats", "types", "validate", "verify", "watch"}
+    | {"digest", "doctor", "status", "whoami"}
 )
 _DATA_ARGUMENTS: Final = frozenset({"value", "command"})
 _OPTIONS: Final = frozenset(
     {"--board", "--error", "--from", "--label", "--mailbox", "--move-from", "--name", "--node"}
     | {"--prefix", "--queue", "--role", "--run", "--since", "--state", "--subscription", "--task"}
     | {"--thread", "--to", "--topic", "--type", "--until", "--user", "--where", "--workflow"}
+)
+# Without these, a command would reach another cluster or tenant, or would not deduplicate.
+_ALWAYS: Final = frozenset(
+    {"--endpoints", "--id", "--idempotency-key", "--key-prefix", "--namespace"}
+    | {"--request", "--request-id"}
 )
 # The commands in which an option has another meaning than usual.
 _OPTIONS_OF: Final = {
@@ -52,9 +58,12 @@ _UNCHECKED: Final = frozenset({"quota namespace", "leader transfer"})
 def refuse_empty_selectors(ctx: Any) -> None:
     """Raise CommandError if the command line of typer's context has an empty selector."""
     path = f"{ctx.parent.command.name if ctx.parent else ''} {ctx.command.name}"
-    if ctx.command.name in _READ_ONLY or path in _UNCHECKED:
+    if ctx.command.name in _READ_ONLY:
         return
-    options = _OPTIONS_OF.get(path, _OPTIONS)
+    options = _OPTIONS_OF.get(path, _OPTIONS) | _ALWAYS
+    for name in _ALWAYS:  # before the command's name
+        if ctx.find_root().params.get(name.removeprefix("--")) == "":
+            raise CommandError(f"{name} must not be empty; give it a value, or omit it", USAGE)
     for param in ctx.command.params:
         value = ctx.params.get(param.name)
         is_empty = "" in value if isinstance(value, list | tuple) else value == ""
@@ -62,7 +71,7 @@ def refuse_empty_selectors(ctx: Any) -> None:
             continue
         if param.param_type_name == "argument":
             name = (param.metavar or param.name.upper()).strip("[].")
-            is_selector = param.name not in _DATA_ARGUMENTS
+            is_selector = param.name not in _DATA_ARGUMENTS and path not in _UNCHECKED
         else:
             name = next((one for one in param.opts if one in options), "")
             is_selector = bool(name)

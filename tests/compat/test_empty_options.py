@@ -1,4 +1,4 @@
-"""An empty option that the last release treated as not given still is."""
+"""An empty option that the last release treated as not given still is, unless it is an ID."""
 
 import json
 
@@ -6,7 +6,7 @@ import pytest
 
 from tests.support import empty_options
 from tests.unit.cli.test_bad_input import REMOTE, is_argument, option_of
-from tests.unit.cli.test_empty_selectors import CONNECTION, is_text
+from tests.unit.cli.test_empty_selectors import CONNECTION, IDS, is_text
 
 
 def command_lines():
@@ -14,8 +14,8 @@ def command_lines():
     for command in REMOTE:
         for name, (info, kind, required) in command.parameters.items():
             option = [] if is_argument(info) else [option_of(name, info)]
-            good = command.good()
-            if is_text(kind) and not (required or name in CONNECTION or set(option) & set(good)):
+            good, skipped = command.good(), IDS | set(command.good())
+            if is_text(kind) and not (required or name in CONNECTION or set(option) & skipped):
                 title = f"{command.path} {''.join(option) or name.upper()}"
                 lines[title] = (good, [*good, *option, ""])
     return lines

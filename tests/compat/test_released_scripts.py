@@ -66,11 +66,10 @@ def test_a_change_has_its_codes_without_being_a_longer_tuple() -> None:
 
 
 @pytest.mark.parametrize("word", ["--help", "--wait", "--queue", "--output"])
-async def test_a_value_may_be_the_name_of_an_option(
-    cluster: LocalCluster, coord: Coord, capsys: pytest.CaptureFixture[str], word: str
+async def test_an_attached_value_may_be_the_name_of_an_option(
+    cluster: LocalCluster, coord: Coord, word: str
 ) -> None:
-    task_id = (await coord("task", "submit", "-q", "q", "--payload", word))["task_id"]
-    assert f"warning: --payload takes {word} as its value" in capsys.readouterr().err
+    task_id = (await coord("task", "submit", "-q", "q", f"--payload={word}"))["task_id"]
     assert word.encode() in (await cluster.client.tasks.get(task_id)).spec.payload
 
 

@@ -16,13 +16,13 @@ from coord.cli.keys.grants import (
     Token,
     TtlMs,
     Value,
+    check_command,
     force_release,
     holder_json,
     keep,
     show_names,
     this_process,
     value_text,
-    warn_of_command,
 )
 from coord.cli.remote import Remote, group, remote
 from coord.client import LockHolder
@@ -52,7 +52,7 @@ async def campaign(
     """Wait to become the leader, and lead while CMD runs, or until Ctrl-C if there is no CMD.
 
     CMD runs as it does under `coord lock acquire`."""
-    warn_of_command(ctx, command)
+    check_command(ctx, command)
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         holding = client.elections.lead(name, value, holder=this_process(), wait_ms=wait_ms)
         code = await keep(cli, "election", holding, command, ttl_ms)

@@ -28,7 +28,7 @@ from coord.client import (
     WaitLink,
 )
 from coord.common.advice import command_line
-from coord.common.terminal.arguments import warn_of_taken_options, words_of
+from coord.common.terminal.arguments import refuse_taken_options, words_of
 from coord.common.terminal.options import whole
 
 Name = Annotated[str, typer.Argument(metavar="NAME")]
@@ -66,10 +66,10 @@ Value = Annotated[
 ]
 
 
-def warn_of_command(ctx: typer.Context, command: list[str] | None) -> None:
-    """Warn if the command to run has lost options, or is missing, as after `-- $UNSET`. Neither is
-    an error, because scripts may rely on it."""
-    warn_of_taken_options(ctx, command)
+def check_command(ctx: typer.Context, command: list[str] | None) -> None:
+    """Refuse a command to run that has lost options. Warn if it is missing, as after `-- $UNSET`,
+    which only holds the grant for longer."""
+    refuse_taken_options(ctx, command)
     words = words_of(ctx)
     if not command and words.separator_at == len(words.arguments):
         note(

@@ -14,13 +14,13 @@ from coord.cli.keys.grants import (
     Token,
     TtlMs,
     Value,
+    check_command,
     force_release,
     holder_json,
     keep,
     show_holders,
     show_names,
     this_process,
-    warn_of_command,
 )
 from coord.cli.remote import Remote, group, remote
 from coord.client import LockHolder
@@ -43,7 +43,7 @@ async def join(
     """Be a member of a group while CMD runs, or until Ctrl-C if there is no CMD.
 
     CMD runs as it does under `coord lock acquire`."""
-    warn_of_command(ctx, command)
+    check_command(ctx, command)
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         holding = client.groups.member(name, value, holder=holder or this_process())
         code = await keep(cli, "group", holding, command, ttl_ms)

@@ -20,6 +20,7 @@ from coord.cli.keys.grants import (
     Name,
     Prefix,
     WaitMs,
+    check_command,
     contender_text,
     force_release,
     keep,
@@ -27,7 +28,6 @@ from coord.cli.keys.grants import (
     task_json,
     this_process,
     waiting_text,
-    warn_of_command,
 )
 from coord.cli.output import duration, note
 from coord.cli.remote import Remote, group, remote
@@ -133,7 +133,7 @@ async def acquire(
     if path or purpose:
         raise CommandError("--path and --purpose need --detach", USAGE)
     names, command = _names_and_command(words, separator_at)
-    warn_of_command(ctx, command)
+    check_command(ctx, command)
     holder = holder or this_process()
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         options: dict[str, Any] = {"holder": holder, "ttl_ms": ttl_ms, "wait_ms": wait_ms}

@@ -16,6 +16,7 @@ from coord.cli.keys.grants import (
     Token,
     TtlMs,
     WaitMs,
+    check_command,
     force_release,
     keep,
     lock_json,
@@ -23,7 +24,6 @@ from coord.cli.keys.grants import (
     show_names,
     this_process,
     waiting_text,
-    warn_of_command,
 )
 from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
@@ -46,7 +46,7 @@ async def acquire(
     """Take permits and hold them while CMD runs, or until Ctrl-C if there is no CMD.
 
     CMD runs as it does under `coord lock acquire`."""
-    warn_of_command(ctx, command)
+    check_command(ctx, command)
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         holding = client.semaphores.hold(
             name, limit, permits=permits, holder=this_process(), wait_ms=wait_ms

@@ -1,8 +1,8 @@
 """How the words of a command line are divided between options and arguments.
 
-Options may appear anywhere before `--`, including among the arguments of a program that the command
-runs, and an option's value may be any word. Scripts depend on both, so a likely mistake causes a
-warning rather than an error."""
+Options may appear anywhere before `--`. A line that would probably be misread is refused:
+one with an option among the arguments of a program that the command runs, or with an option's name
+as the value of another."""
 
 from __future__ import annotations
 
@@ -12,13 +12,9 @@ from typing import Any, Final
 
 from typer.core import TyperCommand
 
-from coord.common.terminal.stdout import print_stderr
-from coord.common.terminal.text import printable
-
 _NEGATIVE_NUMBER: Final = re.compile(r"-\.?\d[\d.,_]*(?:[eE][-+]?\d+)?")
 _LONG_OPTION: Final = re.compile(r"--[a-z][\w-]*")
 _PROGRAM: Final = "command"  # the name of the parameter that takes a program and its arguments
-_PREVIEW: Final = "--dry-run"  # as a value, it would turn a preview into the change itself
 _KEY: Final = "coord.words"
 
 
@@ -49,9 +45,7 @@ class WordsCommand(TyperCommand):
         words = ctx.meta[_KEY] = _divide(args, params)
         for name, value in () if ctx.resilient_parsing else words.swallowed:
             remedy = f"if that is its value, write {name}{'=' * name.startswith('--')}{value}"
-            if value == _PREVIEW:
-                ctx.fail(f"{name} needs a value before {value}; {remedy}")
-            _warn(f"{name} takes {value} as its value, so that option has no effect; {remedy}")
+            ctx.fail(f"{name} needs a value before {value}; {remedy}")
         if any(one.required for one in params if one.param_type_name == "argument") and any(
             map(_NEGATIVE_NUMBER.fullmatch, words.arguments)
         ):
@@ -65,23 +59,19 @@ def words_of(ctx: Any) -> Words:
     return words
 
 
-def warn_of_taken_options(ctx: Any, program: list[str] | None) -> None:
-    """Warn of options among the last arguments, which are a program that will not receive them."""
+def refuse_taken_options(ctx: Any, program: list[str] | None) -> None:
+    """Refuse options among the last arguments, which are a program that would not get them."""
     if not program:
         return
     words = words_of(ctx)
     start = len(words.arguments) - len(program)
     taken = dict.fromkeys(name for name, before in words.places if before > start)
     if taken:
-        _warn(
-            f"{ctx.command_path} takes {' and '.join(taken)} for itself, so"
-            f" {program[0]!r} does not receive {'it' if len(taken) == 1 else 'them'}; put this"
+        ctx.fail(
+            f"{ctx.command_path} would take {' and '.join(taken)} for itself, so"
+            f" {program[0]!r} would not receive {'it' if len(taken) == 1 else 'them'}; put this"
             f" command's own options first, then --, then {program[0]!r} and its arguments"
         )
-
-
-def _warn(message: str) -> None:
-    print_stderr(printable(f"warning: {message}"))
 
 
 def dash_hint(ctx: Any, unknown_option: str) -> str:

@@ -60,11 +60,12 @@ def test_keep_releases_fails_and_names_its_replacement() -> None:
     assert "Replace it with --pin-releases" in result.output
 
 
-def test_exec_warns_of_options_that_the_command_does_not_get(served: list[Any]) -> None:
-    assert "takes --name for itself" in invoke("exec", "--queues=q", "cat", "--name", "x").output
-    assert "warning" not in invoke("exec", "--queues=q", "--", "cat", "--name", "x").output
-    assert "warning" not in invoke("exec", "--queues=q", "cat", "--parent-pid", "1").output
-    assert len(served) == 3
+def test_exec_refuses_options_that_the_command_would_not_get(served: list[Any]) -> None:
+    refused = invoke("exec", "--queues=q", "cat", "--name", "x")
+    assert (refused.exit_code, served) == (2, [])
+    assert "would take --name for itself" in refused.output
+    assert invoke("exec", "--queues=q", "--", "cat", "--name", "x").exit_code == 0
+    assert "would take" not in invoke("exec", "--queues=q", "cat", "--parent-pid", "1").output
 
 
 def test_run_passes_everything_on(served: list[tuple[Any, WorkerConfig, str]]) -> None:

@@ -80,16 +80,16 @@ def test_the_commands_that_run_a_program_are_known():
 
 
 @pytest.mark.parametrize("command", RUNNERS, ids=lambda one: one.path)
-def test_an_option_after_the_program_is_named(cli, command):
+def test_an_option_after_the_program_is_refused(cli, command):
     cli.client.replies |= dict.fromkeys(
         ["locks.lock", "semaphores.hold", "elections.hold", "groups.hold"], FAILURE
     )
     for option in (["--ttl-ms", "500"], ["--namespace=secret"], ["-ojson"], ["--", "x"]):
         name = option[0].partition("=")[0].removesuffix("json")
-        said = cli(*command.good(), "echo", *option).err
-        assert f"takes {name} for itself, so 'echo'" in said
+        said = one_line(cli(*command.good(), "echo", *option), 2)
+        assert f"would take {name} for itself, so 'echo'" in said
         assert "secret" not in said
-        assert str(FAILURE) in said
+        assert str(FAILURE) not in said
         for words in (["--", "echo", *option], [*option, "echo"]):
             assert cli(*command.good(), *words).err == f"error: {FAILURE}\n"
 
@@ -122,3 +122,9 @@ def test_a_preview_is_not_taken_for_the_value_of_another_option(cli, parsed):
     assert refused.code == 2
     assert "--reason needs a value before --dry-run" in refused.err
     assert parsed("task", "cancel", "t1", "--reason=--output")["reason"] == "--output"
+
+
+def test_an_option_is_not_taken_for_a_missing_value(cli):
+    said = one_line(cli("task", "submit", "-q", "q", "--payload", "--wait"), 2)
+    assert "--payload needs a value before --wait" in said
+    assert "write --payload=--wait" in said

@@ -9,7 +9,6 @@ import pytest
 
 from tests.support.cli import Cli
 from tests.support.empty_options import outcomes
-from tests.support.old_build import ROOT
 from tests.unit.cli.test_bad_input import ALL, GIVEN, REMOTE, is_argument, one_line, option_of
 
 READERS = """approvals check cost dead-letters explain export files find follow get graph history
@@ -17,10 +16,11 @@ journal keys leader list members observe parked results runs show stats types ve
 # Data and settings, which select nothing. An empty --key of a limit is the one key "".
 DATA = """VALUE COMMAND --address --ageing --allow --answer --attribute --budget --by --cost-label
 --definition --drop-cost-label --else --events-topic --fact --fence --for --grace --header --holder
---id --idempotency-key --if --input --items --key --max-bytes --note --payload --peer-address --per
+--if --input --items --key --max-bytes --note --payload --peer-address --per
 --purpose --rate --reason --result --retention --sender --size --then --timezone --ttl --value
 --weight"""
 CONNECTION = {"endpoints", "token", "credentials", "namespace"}
+IDS = {"--id", "--idempotency-key", "--key-prefix", "--request", "--request-id"}
 LOCAL = [one for one in ALL if one.words[0] == "local" and one.words[1] not in {"up", "logs"}]
 
 
@@ -37,7 +37,8 @@ def is_selector(command, name):
         "coord topic consume --subscription": False,
     }
     describes_a_task = command.path in {"coord task submit", "coord schedule put"}
-    if command.words[-1] in READERS.split() or (describes_a_task and name.startswith("--")):
+    is_setting = describes_a_task and name.startswith("--") and name not in IDS
+    if command.words[-1] in READERS.split() or is_setting:
         return False
     return special.get(f"{command.path} {name}", name not in DATA.split())
 
@@ -126,14 +127,22 @@ def test_an_empty_value_is_accepted_if_another_names_the_target(line):
     [
         "mailbox send m hello --id",
         "task signal t1 go --id",
+        "task submit -q q --idempotency-key",
         "topic publish t hello --id",
         "workflow fork w node --id",
         "workflow signal w go --id",
         "workflow start stored --id",
     ],
 )
-def test_an_empty_id_of_something_new_counts_as_not_given(line):
+def test_an_empty_id_does_not_turn_off_deduplication(line):
     words = line.split()
-    assert outcomes({line: (words[:-1], [*words, ""])}) == {line: "default"}
-    manual = (ROOT / "docs/reference/cli-conventions.md").read_text()
-    assert f"`{words[-1]}`" in manual.partition("counts as not given")[2].partition("\n## ")[0]
+    assert outcomes({line: (words[:-1], [*words, ""])}) == {line: "refused"}
+
+
+@pytest.mark.parametrize("option", ["--namespace", "--endpoints"])
+def test_an_empty_global_option_changes_nothing(monkeypatch, capsys, option):
+    cli, words = Cli(monkeypatch, capsys), ("queue", "delete", "q", "--force")
+    for line in ((option, "", *words), (*words, f"{option}=")):
+        assert f"{option} must not be empty" in one_line(cli(*line), 2)
+    assert cli.client.calls == []
+    assert outcomes({"": (["queue", "list"], [option, "", "queue", "list"])}) == {"": "default"}
