@@ -143,7 +143,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.BulkFindRequest.ids": "Only these, at most 1,000. Empty = any.",
     "coord.v1.BulkFindRequest.limit": "The most IDs to return, up to 1,000. 0 = 100.",
     "coord.v1.BulkFindRequest.priority": "For PRIORITIZE. Tasks that already have this priority are excluded.",
-    "coord.v1.BulkFindRequest.revision": "Only what existed at this revision and, for RETRY and DELETE, has not changed since. 0 = the current revision. Copy it from the first response to all later requests.",
+    "coord.v1.BulkFindRequest.revision": "Only what existed at this revision. For RETRY and DELETE, or with a filter on state, error or attributes, it must not have changed since. 0 = the current revision. Copy it from the first response to all later requests.",
     "coord.v1.BulkFindRequest.since_unix_ms": "Submitted or started at or after `since_unix_ms`, and before `until_unix_ms`. 0 = no bound.",
     "coord.v1.BulkFindResponse.count": "The matches in this page.",
     "coord.v1.BulkFindResponse.excluded": "How many more match the filter but are not eligible, by a human-readable reason.",

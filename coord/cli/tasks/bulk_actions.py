@@ -369,7 +369,7 @@ def _report(
     elif plan.count:
         for failure in result.failures:
             cli.out.line(f"{failure.id}: {failure.message}")
-        skipped = f", {result.skipped:,} no longer matched" if result.skipped else ""
+        skipped = f", {result.skipped:,} had changed" if result.skipped else ""
         cli.out.line(f"{_runs(plan, result.changed)} {_PAST[plan.action]}{skipped}")
         if change:
             change.show(cli.out)

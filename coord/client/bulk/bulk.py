@@ -35,7 +35,6 @@ BULK_WORKFLOWS = ClientMethod(
 _SAMPLE: Final = 10
 _BATCH: Final = 500
 _KEPT_FAILURES: Final = 100
-_RECHECKS: Final = 3
 
 
 class Bulk:
@@ -62,8 +61,9 @@ class Bulk:
         PRIORITIZE applies only to tasks, and requires their new `priority`.
 
         The plan covers only what exists now, or existed at the `revision` of an earlier plan. For a
-        retry or deletion, it must also have finished by then. Raises NotFoundError if the queue
-        does not exist, and InvalidArgumentError if the action applies to none of the states."""
+        retry or deletion, it must also have finished by then. With a filter on state, error or
+        attributes, it must not have changed since. Raises NotFoundError if the queue does not
+        exist, and InvalidArgumentError if the action applies to none of the states."""
         action = BulkAction(action)
         request = _find_request(action, where, revision, priority)
         request.limit, request.count_all = _SAMPLE, True
@@ -102,15 +102,11 @@ class Bulk:
             raise ValueError("the plan has no revision: get one from `count`")
         request = _find_request(BulkAction(plan.action), plan.filter, plan.revision, plan.priority)
         request.limit = _BATCH
-        # The state machine does not search errors. A new attempt may replace the error of an
-        # unfinished task, so tasks that changed after the search are skipped and searched again.
-        is_unfinished = plan.action in {BulkAction.CANCEL, BulkAction.PRIORITIZE}
-        rechecks = is_unfinished and bool(plan.filter.error)
-        progress, passes = BulkProgress(plan.count), 0
+        progress = BulkProgress(plan.count)
         while plan.revision:
             page = await self._core.read(BULK_FIND, request, timeout_ms)
-            ids, before = list(page.ids), progress.changed
-            searched_at = page.searched_revision if rechecks else 0
+            # The state machine does not search errors, so it skips what has changed since.
+            ids, searched_at = list(page.ids), page.searched_revision if plan.filter.error else 0
             while ids:
                 reply = await self._apply(request, ids, reason, searched_at, timeout_ms)
                 del ids[: reply.processed]
@@ -118,12 +114,9 @@ class Bulk:
                 yield progress
             if not page.ids:
                 yield progress
-            if rechecks and progress.changed - before < len(page.ids) and passes < _RECHECKS:
-                passes += 1
-            elif page.next:
-                request.after, passes = page.next, 0
-            else:
+            if not page.next:
                 break
+            request.after = page.next
         skipped = progress.total - progress.changed - progress.failed
         yield replace(progress, skipped=skipped, finished=True)
 

@@ -77,6 +77,6 @@ class BulkProgress:
     total: int  # the plan's count, or the number processed if that is higher
     changed: int = 0
     failed: int = 0
-    skipped: int = 0  # counted, but no longer matching at their turn
+    skipped: int = 0  # counted, but changed or no longer matching at their turn
     finished: bool = False
     failures: tuple[BulkFailure, ...] = ()  # the first 100

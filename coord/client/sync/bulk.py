@@ -40,8 +40,9 @@ class Bulk:
         PRIORITIZE applies only to tasks, and requires their new `priority`.
 
         The plan covers only what exists now, or existed at the `revision` of an earlier plan. For a
-        retry or deletion, it must also have finished by then. Raises NotFoundError if the queue
-        does not exist, and InvalidArgumentError if the action applies to none of the states."""
+        retry or deletion, it must also have finished by then. With a filter on state, error or
+        attributes, it must not have changed since. Raises NotFoundError if the queue does not
+        exist, and InvalidArgumentError if the action applies to none of the states."""
         return self._loop.run(
             self._inner.count(
                 action, where, revision=revision, priority=priority, timeout_ms=timeout_ms

@@ -13,23 +13,27 @@ from coord.core.base.paging import Step
 from coord.core.base.request import Labels
 from coord.core.bulk.rules import (
     LEFT_TO_CALLER,
+    TASK_STATES,
+    WORKFLOW_STATES,
     Action,
     is_covered,
     task_exclusion,
     workflow_exclusion,
 )
 from coord.core.state import State
-from coord.core.tasks.causes import error_text
+from coord.core.tasks.causes import Cause, error_text
 from coord.core.tasks.lifecycle.descendants import is_left_to_caller
 from coord.core.tasks.queries import task_step
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import TaskState
 from coord.core.workflows.queries.reasons import whole_reason
-from coord.core.workflows.state.records import Facts
+from coord.core.workflows.state.records import Facts, Workflow
 from coord.core.workflows.state.search_index import Ranges, has_all, is_within
 from coord.core.workflows.state.tables import flow_tables
 
 _STEP_ROWS: Final = 500
+_REPLACED: Final = "replaced or dropped in favour of another task with its key"
+_REPLACING_CAUSES: Final = frozenset({Cause.MADE_WAY, Cause.KEY_IN_USE})
 
 
 class Search(NamedTuple):
@@ -50,6 +54,14 @@ class Search(NamedTuple):
     attributes: Facts = ()
     ranges: Ranges = ()
     priority: int | None = None
+
+    def covers(self, run: Task | Workflow) -> bool:
+        """Return whether the count at `revision` has included a run that matches now. If a change
+        can make a run match, only one that has not changed since is certain to have matched."""
+        of = TASK_STATES if isinstance(run, Task) else WORKFLOW_STATES
+        if self.error or self.attributes or self.ranges or self.states != of[self.action]:
+            return run.mod_revision <= self.revision
+        return is_covered(self.action, self.revision, run)
 
     def includes_time(self, unix_ms: int) -> bool:
         until_ms = self.until_unix_ms
@@ -102,6 +114,8 @@ def _match_task(state: State, search: Search, serial: int) -> Match | None:
         return None
 
     def exclusion(one: Task) -> str:
+        if search.action == Action.RETRY and one.cause and one.cause[0] in _REPLACING_CAUSES:
+            return _REPLACED
         return task_exclusion(tables, search.action, one, state.level, search.priority)
 
     def is_selected(one: Task) -> bool:
@@ -119,7 +133,7 @@ def _fits(search: Search, task: Task) -> bool:
     return not (
         task.queue[0] != search.namespace
         or task.state not in search.states
-        or not is_covered(search.action, search.revision, task)
+        or not search.covers(task)
         or (search.name and task.queue[1] != search.name)
         or (search.type and task.type != search.type)
         or (search.labels and not set(task.labels).issuperset(search.labels))
@@ -135,7 +149,7 @@ def _match_workflow(state: State, search: Search, serial: int) -> Match | None:
         one.name[0] != search.namespace
         or not one.retention_ms  # it is being purged
         or one.state not in search.states
-        or not is_covered(search.action, search.revision, one)
+        or not search.covers(one)
         or (search.name and tables.stored(one).definition.name != search.name)
         or (search.attributes and not has_all(one, search.attributes))
         or (search.ranges and not is_within(one, search.ranges))

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Context, PermanentError
+from agentnode import Agent, Context, Debounce, PermanentError, key
 from coord.cli.exits import CommandError
 from coord.client import (
     Between,
@@ -110,7 +110,7 @@ async def test_a_task_claimed_between_search_and_batch_is_skipped(
     assert await ids_in(client, TaskState.CLAIMED) == ids[:1]
 
 
-async def test_an_error_that_changes_between_search_and_batch_is_searched_again(
+async def test_an_error_that_changes_between_search_and_batch_is_skipped(
     cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = cluster.client
@@ -126,8 +126,59 @@ async def test_an_error_that_changes_between_search_and_batch_is_searched_again(
     await fail()
     plan = await client.bulk.count("cancel", TaskFilter(error="timeout"))
     before_each_batch(monkeypatch, client, fail)
-    assert (await client.bulk.run(plan)).changed == 1
-    assert await ids_in(client, TaskState.CANCELLED) == ids[1:]
+    assert (await client.bulk.run(plan)).skipped == 2
+    assert await ids_in(client, TaskState.READY) == ids
+
+
+async def test_a_task_that_begins_to_match_after_the_count_is_left_alone(
+    cluster: LocalCluster,
+) -> None:
+    client = cluster.client
+    await client.tasks.submit("q", delay_ms=1_000)
+    await submit(client, 1, "other")
+    (claimed,) = await client.tasks.claim(["other"])
+    counted = await submit(client, 2)
+    ready = await client.bulk.count("cancel", TaskFilter(states=[TaskState.READY]))
+    failing = await client.bulk.count("cancel", TaskFilter(error="timeout"))
+    everything = await client.bulk.count("cancel", TaskFilter())
+    await client.tasks.fail(claimed, "timeout", retry_after_ms=0)
+    await cluster.advance(2)
+    assert (await client.bulk.run(failing)).changed == 0
+    assert (await client.bulk.run(ready)).changed == ready.count
+    assert await ids_in(client, TaskState.CANCELLED) == counted
+    assert (await client.bulk.run(everything)).changed == 2  # although they have changed
+
+
+async def test_a_workflow_that_begins_to_match_after_the_count_is_left_alone(
+    cluster: LocalCluster,
+) -> None:
+    client = cluster.client
+    definition = {"name": "w", "nodes": {"a": {"queue": "q"}}}
+    for name in "ab":
+        await client.workflows.start(definition, workflow_id=name)
+    await client.workflows.pause("a")
+    plan = await client.bulk.count("cancel", WorkflowFilter(states=[WorkflowState.PAUSED]))
+    await client.workflows.pause("b")
+    assert (await client.bulk.run(plan)).changed == plan.count == 1
+    assert (await client.workflows.get("b")).state is WorkflowState.PAUSED
+
+
+async def test_a_retry_leaves_replaced_tasks_alone(cluster: LocalCluster) -> None:
+    agent, saved = Agent(queue="q"), []
+
+    @agent.task(debounce=Debounce(key("page"), quiet_ms=5_000))
+    async def save(page: str, text: str) -> None:
+        saved.append(text)
+
+    cluster.work(agent)
+    for text in ("draft", "final"):
+        await save.submit("home", text)
+    await cluster.advance(10)
+    plan = await cluster.client.bulk.count("retry", Q)
+    assert (plan.count, sum(plan.excluded.values())) == (0, 1)
+    await cluster.client.bulk.run(plan)
+    await cluster.advance(10)
+    assert saved == ["final"]
 
 
 async def test_repeating_a_retry_does_not_retry_a_second_failure(cluster: LocalCluster) -> None:

@@ -78,7 +78,7 @@ async def run(visit: Visit) -> Done:
         first = progress.failures[0]
         message += f" {progress.failed:,} failed, such as {first.id}: {first.message}."
     if (skipped := total - changed - progress.failed) > 0:
-        message += f" {skipped:,} no longer matched."
+        message += f" {skipped:,} had changed."
     return Done(message, visit.url("runs", kind=where.kind, **where.fields))
 
 
