@@ -189,7 +189,8 @@ def test_a_failed_call_says_how_to_go_on(
 ) -> None:
     write(file, {}, {})
     cli.client.replies["tasks.submit_many"] = error
-    result = cli("task", "submit", "--jsonl", str(file), "-q", "q", "--key-prefix", prefix)
+    keys = ("--key-prefix", prefix) if prefix else ()
+    result = cli("task", "submit", "--jsonl", str(file), "-q", "q", *keys)
     assert result.code == code
     assert result.err.startswith("error: lines 1 to 2: ")
     assert result.err.endswith(f"; 0 tasks submitted so far; {how}\n")
