@@ -33,6 +33,7 @@ from coord.client import (
     StoredDefinition,
     TaskHandle,
 )
+from coord.client.keys.confinement import unconfined
 from coord.pb.task_pb2 import Restart
 from coord.pb.workflow_pb2 import Commit, WorkflowDefinition
 
@@ -74,6 +75,7 @@ __all__ = [
     "WorkersApi",
     "WorkflowsApi",
     "is_worth_repeating",
+    "unconfined",
 ]
 
 

@@ -23,6 +23,7 @@ from agentnode.hosting.quiet import notify
 from agentnode.hosting.watching import Ref
 from agentnode.interpreter.functions import globals_of
 from coord.client import Client, CoordError, TaskState, WorkflowState
+from coord.client.keys.confinement import unconfined
 from coord.embedded.directory import directory_of
 
 _KEY: Final = "agentnode/files"
@@ -58,7 +59,8 @@ class _Record(NamedTuple):
 
 
 async def _read(client: Client) -> _Record:
-    entry = await client.kv.get(_KEY)
+    with unconfined():
+        entry = await client.kv.get(_KEY)
     owners, takeovers = json.loads(entry.value) if entry else ([], [])
     return _Record(
         {_Name(*name): _Owner(*owner) for name, owner in owners},
@@ -120,7 +122,7 @@ class Names:
 
     async def claim(self, client: Client) -> None:
         """Record the names. Raises WorkerRefusedError if another file still needs one."""
-        with suppress(CoordError):  # a full store needs its worker all the more
+        with suppress(CoordError), unconfined():  # a full store needs its worker all the more
             await client.open_session()
             while not await self._try_claim(client):
                 pass

@@ -25,6 +25,7 @@ from agentnode.releases.own import OwnRelease
 from coord.client import Client, KeptRelease, NotFoundError, PermissionDeniedError
 from coord.client.diagnosis.release_origins import record_origin
 from coord.client.diagnosis.releases import prefixes
+from coord.client.keys.confinement import unconfined
 
 _POLL_S: Final = 2.0
 _POLLS_PER_REVIEW: Final = 5
@@ -56,13 +57,14 @@ class Store:
                 continue
             try:
                 signed = self._own.archive.signed(self._own.keys[0], stored)
-                await self._client.blobs.put(prefix + self._name, signed)
+                with unconfined():
+                    await self._client.blobs.put(prefix + self._name, signed)
             except PermissionDeniedError:
                 if len(self._prefixes) == 1:
                     raise
                 self._prefixes.remove(prefix)
         for prefix in self._prefixes:
-            with suppress(CoordError):  # it is only displayed, and the next worker tries again
+            with suppress(CoordError), unconfined():  # only displayed; the next worker tries again
                 await record_origin(self._client, prefix + self._name, self._own.commit)
 
     async def load(self, name: str) -> Archive:
@@ -95,7 +97,8 @@ class Store:
                     del self._started[name]
                 # Until the cluster counted this worker, another one may have deleted its release.
                 if is_due or poll == 1 or not reviewed >= names:
-                    await self._review(needed, deletes=is_due)
+                    with unconfined():
+                        await self._review(needed, deletes=is_due)
                     reviewed = names
                 self.offer(self._former_types())
             except CoordError as error:
@@ -173,11 +176,12 @@ async def download(client: Client, name: str) -> bytes:
 async def _download(client: Client, blob: str) -> bytes:
     stored = bytearray()
     try:
-        async with aclosing(client.blobs.stream(blob)) as chunks:
-            async for chunk in chunks:
-                stored += chunk
-                if len(stored) > MAX_STORED_BYTES:
-                    raise UnusableError("its blob is larger than a release can be")
+        with unconfined():
+            async with aclosing(client.blobs.stream(blob)) as chunks:
+                async for chunk in chunks:
+                    stored += chunk
+                    if len(stored) > MAX_STORED_BYTES:
+                        raise UnusableError("its blob is larger than a release can be")
     except NotFoundError:
         raise UnusableError(f"its blob {blob} was deleted") from None
     except PermissionDeniedError as error:

@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Done, Failed, Outcome, Restarted, Stopped, Suspended, Unhandled
-from agentnode.base.ports import Charges, CoordError
+from agentnode.base.ports import Charges, CoordError, unconfined
 from agentnode.base.tracing import claim_for_subprocess
 from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
@@ -201,7 +201,7 @@ class _Apart:
         acts: dict[str, Callable[..., Awaitable[Any]]] = {
             "confirm": lambda: self._services.leases.confirm(self.held),
             "get": self._get,
-            "delete": self._services.kv.delete,
+            "delete": self._delete,
             "write": self._write,
             "read": self._read,
             "take": self._take_limit,
@@ -214,8 +214,13 @@ class _Apart:
         return acts[what](*arguments)
 
     async def _get(self, key: str) -> str | None:
-        found = await self._services.kv.get(key)
+        with unconfined():
+            found = await self._services.kv.get(key)
         return None if found is None else wire.bytes_to_json(found.value)
+
+    async def _delete(self, key: str) -> bool:
+        with unconfined():
+            return await self._services.kv.delete(key)
 
     async def _write(self, items: list[dict[str, Any]]) -> list[Any]:
         writes = [wire.write_from_json(one) for one in items]

@@ -11,6 +11,7 @@ from typing import Literal
 
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
+from coord.client.keys.confinement import confine
 from coord.client.keys.watch import Subscription, Watch, key_value_of
 from coord.client.keys.watching import Watching
 from coord.client.kv_pages import can_be_paged, delete_in_pages, is_too_large, read_in_pages
@@ -162,7 +163,10 @@ Op = Get | Put | Delete | Txn
 
 class Kv:
     """Read and write key-value pairs. Reads are linearizable unless you pass `stale` (see `Stale`)
-    or etcd's `serializable` option."""
+    or etcd's `serializable` option.
+
+    In a named namespace, every key and range must be within `NAMESPACE/`. Any other raises
+    InvalidArgumentError."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -239,6 +243,7 @@ class Kv:
             count_only=count_only,
             serializable=serializable,
         )
+        confine(self._core, request)
         method = RANGE if range_end else GET_KEY
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
@@ -268,6 +273,7 @@ class Kv:
         request = key_history_pb2.KeyHistoryRequest(
             key=to_bytes(key), before_revision=before_revision
         )
+        confine(self._core, request)
         pager = Pager(self._core, timeout_ms, limit, stale)
         pages = pager.pages(KEY_HISTORY, request, "versions", before_revision="revision")
         return [
@@ -290,6 +296,7 @@ class Kv:
             put = Put(key, value, lease)
             return (await self.txn((), [put], fence=fence, timeout_ms=timeout_ms)).revision
         request = pb.PutRequest(key=to_bytes(key), value=to_bytes(value), lease=lease)
+        confine(self._core, request)
         deadline = self._core.deadline(timeout_ms)
         reply = await self._core.writer.write_with_metadata(PUT, request, deadline)
         return reply.header.revision
@@ -346,6 +353,7 @@ class Kv:
         request = pb.DeleteRangeRequest(
             key=to_bytes(key), range_end=to_bytes(range_end), prev_kv=prev_kv
         )
+        confine(self._core, request)
         if fence is not None:
             txn = pb.TxnRequest(success=[pb.RequestOp(request_delete_range=request)])
             reply = await fenced_txn(self._core, fence, txn, timeout_ms)
@@ -369,6 +377,7 @@ class Kv:
         grant is still current; the call then raises StaleFencingTokenError. The other writes take
         `fence` too."""
         request = _txn_message(Txn(tuple(compare), tuple(success), tuple(failure)))
+        confine(self._core, request)
         if fence is not None:
             return _txn(await fenced_txn(self._core, fence, request, timeout_ms))
         deadline = self._core.deadline(timeout_ms)
@@ -429,6 +438,7 @@ class Kv:
             prev_kv=prev_kv,
             fragment=True,
         )
+        confine(self._core, request)
         within_ms = self._core.deadline(timeout_ms).timeout_ms
         return Watch(self._watching, Subscription(request, progress=progress), within_ms)
 

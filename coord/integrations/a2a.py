@@ -22,10 +22,12 @@ import zstandard
 
 from coord.client import Client, Compare, Delete, Fence, Put, RevisionError, Watch, prefix_end
 from coord.client.durations import Duration, to_ms
+from coord.common.threads import A2A
 from coord.integrations.bodies import RequestLimits
 from coord.integrations.connection import Connection
 from coord.integrations.frameworks import requires
-from coord.integrations.keys import check_prefix, names_in, path, scan
+from coord.integrations.keys import names_in, path, scan
+from coord.integrations.prefixes import Prefix
 from coord.integrations.shutdown import ShutdownError, until_shutdown
 
 with requires("a2a", {"a2a-sdk": "1.4.1"}):
@@ -62,12 +64,17 @@ class _Keys(NamedTuple):
     event: str
 
 
+def _keys_of(root: str, owner: str, task_id: str) -> _Keys:
+    return _Keys(*(root + path(kind, owner, task_id) for kind in _Keys._fields))
+
+
 class CoordTaskStore(VersionedTaskStore):
     """An A2A task store that all replicas of a server share.
 
     Without `client`, it uses the client of the running task, whose lease then fences its writes. A
     finished A2A task is deleted after `retention_ms`; None keeps it. `owner_resolver` names the
-    user whose tasks a request sees. All keys start with `prefix`.
+    user whose tasks a request sees. All keys start with `prefix`, by default `a2a/` or
+    `NAMESPACE/a2a/`.
     """
 
     def __init__(
@@ -76,7 +83,7 @@ class CoordTaskStore(VersionedTaskStore):
         *,
         retention_ms: Duration | None = 86_400_000,
         owner_resolver: Callable[[Any], str] = resolve_user_scope,
-        prefix: str = "a2a/",
+        prefix: str | None = None,
     ) -> None:
         if client is not None and not isinstance(client, Client):
             raise TypeError(f"CoordTaskStore takes an async coord.client.Client, not {client!r}")
@@ -85,12 +92,12 @@ class CoordTaskStore(VersionedTaskStore):
             raise ValueError(f"retention_ms must be positive or None, not {retention_ms!r}")
         self._connection = Connection(client, "CoordTaskStore")
         self._owner_of = owner_resolver
-        self._prefix = check_prefix(prefix)
+        self._prefix = Prefix(prefix, A2A)
 
     async def save(
         self, task: Any, *, event: Any = None, prev: Any = None, prev_version: Any, context: Any
     ) -> Any:
-        keys = self._keys(task.id, context)
+        keys = await self._keys(task.id, context)
         is_waiting = prev is not None and prev.status.state in INTERRUPTED_TASK_STATES
         if is_waiting and isinstance(event, Task) and event.status.state == prev.status.state:
             # The SDK is only recording the user's answer. Subscribers on its own replica get no
@@ -131,13 +138,15 @@ class CoordTaskStore(VersionedTaskStore):
         raise ConcurrentTaskModificationError(task.id)
 
     async def get(self, task_id: str, context: Any) -> Any:
-        return await self._connection.run(partial(_read, self._keys(task_id, context)))
+        return await self._connection.run(partial(_read, await self._keys(task_id, context)))
 
     async def list(self, params: Any, context: Any) -> Any:
         return await self._connection.run(partial(self._list, params, context))
 
     async def _list(self, params: Any, context: Any, client: Client, fence: Fence | None) -> Any:
-        prefix = self._prefix + path("task", self._owner_of(context))
+        owner = self._owner_of(context)
+        root = await self._prefix.of_listing(client, path("task", owner), thread=owner)
+        prefix = root + path("task", owner)
         after, size = _position(params.page_token), params.page_size or DEFAULT_LIST_TASKS_PAGE_SIZE
         has_start = params.HasField("status_timestamp_after")
         total = 0
@@ -155,7 +164,7 @@ class CoordTaskStore(VersionedTaskStore):
             if len(newest) > size + 1:
                 heapq.heappop(newest)
         page = sorted(newest, reverse=True)[:size]
-        found = [await _read(self._keys(task_id, context), client, fence) for _, task_id in page]
+        found = [await _read(_keys_of(root, owner, task_id), client, fence) for _, task_id in page]
         return ListTasksResponse(
             tasks=[one.task for one in found if one is not None],
             next_page_token="{}:{}".format(*page[-1]) if len(newest) > size else "",
@@ -164,12 +173,16 @@ class CoordTaskStore(VersionedTaskStore):
         )
 
     async def delete(self, task_id: str, context: Any) -> None:
-        deletes = [Delete(key, prefix_end(key)) for key in self._keys(task_id, context)]
+        deletes = [Delete(key, prefix_end(key)) for key in await self._keys(task_id, context)]
         await self._connection.run(lambda client, fence: client.kv.txn((), deletes, fence=fence))
 
-    def _keys(self, task_id: str, context: Any) -> _Keys:
+    async def _keys(self, task_id: str, context: Any) -> _Keys:
         owner = self._owner_of(context or ServerCallContext())
-        return _Keys(*(self._prefix + path(kind, owner, task_id) for kind in _Keys._fields))
+        task = path("task", owner, task_id)
+        root = await self._connection.run(
+            lambda client, _: self._prefix.of_thread(client, task, owner)
+        )
+        return _keys_of(root, owner, task_id)
 
 
 class CoordEventStream(TaskEventStream):
@@ -191,7 +204,7 @@ class CoordEventStream(TaskEventStream):
     ) -> AsyncGenerator[Any]:
         """Yield the events after a version, until the task is deleted. If the cluster no longer has
         some of them, yield the current task in their place."""
-        keys, run = self._store._keys(task_id, context), self._store._connection.run
+        keys, run = await self._store._keys(task_id, context), self._store._connection.run
         while (watch := await run(partial(_watch, keys, _revision_of(after)))) is not None:
             try:
                 async with watch:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TypeVar
 
 from agentnode import AsyncTaskContext, NotConnectedError, current_context
 from coord.client import Client, Fence
+from coord.client.keys.confinement import unconfined
 from coord.client.sync import Client as BlockingClient
 
 _T = TypeVar("_T")
@@ -34,6 +36,7 @@ class Connection:
     async def run(self, work: Work[_T]) -> _T:
         """Return the result of `work(client, fence)`."""
         client, fence = self._find()
+        work = partial(_with_any_key, work)
         if isinstance(client, BlockingClient):
             return await asyncio.to_thread(client.call_async, lambda inner: work(inner, fence))
         self._loop = asyncio.get_running_loop()
@@ -42,6 +45,7 @@ class Connection:
     def run_blocking(self, work: Work[_T]) -> _T:
         """Like `run`, but block this thread while the client's event loop does the work."""
         client, fence = self._find()
+        work = partial(_with_any_key, work)
         if isinstance(client, BlockingClient):
             return client.call_async(lambda inner: work(inner, fence))
         ctx = current_context()
@@ -67,6 +71,12 @@ class Connection:
                 " pass a client to it"
             )
         return self._client, None
+
+
+async def _with_any_key(work: Work[_T], client: Client, fence: Fence | None) -> _T:
+    """An adapter's prefix may be outside the client's namespace."""
+    with unconfined():
+        return await work(client, fence)
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:

@@ -29,9 +29,9 @@ def path(*names: str) -> str:
     return "".join(quote(name, safe=":@", errors="surrogatepass") + "/" for name in names)
 
 
-def thread_prefixes(thread: str) -> list[str]:
-    """Return the prefixes of the keys and blobs of `ADAPTER:ID` or `ADAPTER@PREFIX:ID`. This needs
-    no framework. Raises ValueError."""
+def thread_prefixes(thread: str, home: str = "") -> list[str]:
+    """Return the prefixes of the keys and blobs of `ADAPTER:ID` or `ADAPTER@PREFIX:ID`. `home` goes
+    before the default prefix. This needs no framework. Raises ValueError."""
     where, _, name = thread.partition(":")
     adapter, _, prefix = where.partition("@")
     if not name or adapter not in (LANGGRAPH, SESSION, A2A):
@@ -39,7 +39,8 @@ def thread_prefixes(thread: str) -> list[str]:
             f"a thread must be langgraph:THREAD, openai-agents:SESSION or a2a:OWNER, not {thread!r}"
         )
     quoted = quote(name, safe="") if adapter == SESSION else path(name)[:-1]
-    return Thread(adapter, check_prefix(prefix or adapter), quoted).prefixes()
+    root = check_prefix(prefix) if prefix else f"{home}{adapter}/"
+    return Thread(adapter, root, quoted).prefixes()
 
 
 def names_in(key: bytes, prefix: str) -> list[str]:

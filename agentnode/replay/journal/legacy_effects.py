@@ -12,7 +12,7 @@ import base64
 import json
 from typing import Any, Final
 
-from agentnode.base.ports import KvApi
+from agentnode.base.ports import KvApi, unconfined
 from agentnode.errors import UnfinishedSideEffectError
 from coord.common.records import dataclass
 
@@ -42,7 +42,8 @@ class SideEffectLedger:
         """Return what the ledger has of an effect; None if that is nothing.
 
         Raises UnfinishedSideEffectError for an intent without an outcome, unless `repeatable`."""
-        entry = await self._kv.get(self._prefix + name)
+        with unconfined():
+            entry = await self._kv.get(self._prefix + name)
         if entry is None:
             return None
         found = _decode(entry.value)
@@ -55,7 +56,8 @@ class SideEffectLedger:
 
     async def forget(self, name: str) -> None:
         """Delete the entry of an effect."""
-        await self._kv.delete(self._prefix + name)
+        with unconfined():
+            await self._kv.delete(self._prefix + name)
 
 
 def _decode(value: bytes) -> dict[str, object]:

@@ -3,6 +3,7 @@
 import { upload } from "./blobs.js";
 import type { Context, Task } from "./context.js";
 import { type Access, type ClientOptions, accessOf } from "./credentials.js";
+import { CoordError } from "./errors.js";
 import { type Held, type Lock, type LockGrant, type Waiters, acquire } from "./lock.js";
 import { findTask } from "./outcome.js";
 import * as pb from "./protocol.js";
@@ -82,6 +83,7 @@ export class Client {
   }
 
   async get(key: string): Promise<{ value: Buffer; revision: bigint } | undefined> {
+    this.#checkKey(key);
     const [found] = (await this.#sessions.transport.call(pb.KV.method.range, { key: Buffer.from(key) })).kvs;
     return found && { value: Buffer.from(found.value), revision: found.modRevision };
   }
@@ -108,8 +110,22 @@ export class Client {
     this.#sessions.transport.close();
   }
 
+  /** All namespaces share one key space, so a client with a namespace keeps to its prefix. */
+  #checkKey(key: string): void {
+    const { namespace } = this.access();
+    if (!namespace || key.startsWith(`${namespace}/`) || currentScope()?.owner.claim.isSpared) return;
+    const [name, prefix] = [JSON.stringify(key.slice(0, 200)), JSON.stringify(`${namespace}/`)];
+    throw new CoordError(
+      "INVALID_ARGUMENT",
+      `${name} is outside the namespace, whose keys start with ${prefix}: add that prefix, or use a client without ` +
+        "a namespace. To keep data that is stored without the prefix, run `coord kv move PREFIX` in this namespace",
+      { field: "key", namespace },
+    );
+  }
+
   async #change(key: string, operation: pb.Init<typeof pb.RequestOpSchema>, options: WriteOptions): Promise<boolean> {
     checkOptions(options, ["fence", "ifRevision"]);
+    this.#checkKey(key);
     const { fence, ifRevision } = options;
     const compare: pb.Init<typeof pb.CompareSchema>[] =
       ifRevision === undefined

@@ -28,8 +28,11 @@ from coord.client import (
     TxnResult,
     WatchEvent,
 )
+from coord.client.keys.confinement import namespace_prefix
+from coord.client.keys.moving import move_into_namespace
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
+from coord.integrations.keys import thread_prefixes
 
 Response = RangeResult | PutResult | DeleteResult | TxnResult
 
@@ -212,7 +215,10 @@ async def delete(
     cli: Remote,
     key: Annotated[str, typer.Argument(metavar="[KEY]", show_default=False)] = "",
     prefix: Prefix = False,
-    everything: Annotated[bool, typer.Option("--all", help="Delete all keys; omit KEY.")] = False,
+    everything: Annotated[
+        bool,
+        typer.Option("--all", help="Delete all keys, or those of a named namespace; omit KEY."),
+    ] = False,
     fence: Fenced = None,
 ) -> None:
     """Delete a key, or all keys with a prefix. Exit with 1 if a single key does not exist."""
@@ -224,6 +230,7 @@ async def delete(
     if prefix or everything:
         async with cli.client() as client, deleting(cli, client) as deletion:
             client._core.on_deletion = deletion.applied_at
+            key = key or namespace_prefix(client._core)
             deleted = await client.kv.delete_prefix(to_bytes(key), fence=fences)
         deletion.report(cli.out, f"{counted(deleted, 'key')} deleted", deleted=deleted)
         return
@@ -234,6 +241,39 @@ async def delete(
         cli.out.json({"deleted": 1})
     else:
         cli.out.line("1 key deleted")
+
+
+@remote(app, "move")
+async def move(
+    cli: Remote,
+    prefixes: Annotated[
+        list[str] | None, typer.Argument(metavar="[PREFIX]...", show_default=False)
+    ] = None,
+    thread: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--thread",
+            metavar="ADAPTER:ID",
+            help="Move langgraph:THREAD, openai-agents:SESSION or a2a:OWNER; repeatable.",
+            show_default=False,
+        ),
+    ] = None,
+) -> None:
+    """Move the keys and named blobs with a prefix into the namespace.
+
+    Each name gains `NAMESPACE/` at its start, and nothing is overwritten. Stop the programs that
+    use them first. If the command is interrupted, repeat it."""
+    chosen = [*(prefixes or ()), *[key for one in thread or () for key in thread_prefixes(one)]]
+    if not chosen or not all(chosen):
+        raise CommandError("specify what to move: a PREFIX that is not empty, or --thread", USAGE)
+    async with cli.client() as client:
+        if not namespace_prefix(client._core):
+            raise CommandError("specify the namespace to move into, with --namespace", USAGE)
+        keys, blobs = await move_into_namespace(client, chosen)
+    if cli.out.is_json:
+        cli.out.json({"keys": keys, "blobs": blobs})
+    else:
+        cli.out.line(f"{counted(keys, 'key')} and {counted(blobs, 'blob')} moved")
 
 
 @remote(app, "txn")

@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Annotated, Any, Final
 from urllib.parse import unquote
 
@@ -18,14 +19,16 @@ from coord.cli.exits import USAGE, CommandError, explain
 from coord.cli.output import note, pairs
 from coord.cli.remote import Remote, remote
 from coord.cli.tasks.bulk_actions import Yes, confirm
-from coord.client import CoordError
+from coord.client import Client, CoordError
 from coord.client.erasure.eraser import Eraser, IncompleteError
 from coord.client.erasure.planning import Plan, Selection
-from coord.common.advice import command_line
+from coord.client.keys.confinement import check_key, namespace_prefix
+from coord.common.advice import cited, command_line
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted
 from coord.common.threads import ITEM, WORKSPACE, Thread
 from coord.integrations.keys import thread_prefixes
+from coord.integrations.prefixes import is_left_behind
 
 _SHOWN: Final = 10
 _REPORT_S: Final = 5.0
@@ -113,6 +116,8 @@ async def erase(
     selection = _checked(cli, Selection(_labels(label or []), names, prefixes, everything))
     grace_s = period_ms(grace, "--grace") / 1000
     async with cli.client() as client:
+        if namespace_prefix(client._core) and not everything:
+            selection = replace(selection, prefixes=await _in_namespace(client, prefix, thread))
         history = await client.history.status()
         eraser = Eraser(client._core, selection, client._discovery.access.credentials.namespace)
         plan = await _first_scan(eraser)
@@ -155,6 +160,29 @@ def _checked(cli: Remote, selection: Selection) -> Selection:
     if not cli.given_namespace:
         raise CommandError("--all needs --namespace NAME on the command line", USAGE)
     return Selection(prefixes=[f"{cli.given_namespace}/"], everything=True)
+
+
+async def _in_namespace(
+    client: Client, prefixes: list[str] | None, threads: list[str] | None
+) -> list[str]:
+    """Return the prefixes to erase in a named namespace."""
+    found = list(prefixes or ())
+    for prefix in found:
+        check_key(client._core, prefix)
+    for thread in threads or ():
+        own, plain = (
+            thread_prefixes(thread, namespace_prefix(client._core)),
+            thread_prefixes(thread),
+        )
+        if own != plain and await is_left_behind(client, own[1], plain[1]):
+            adapter, _, name = thread.partition(":")
+            option = cited("", ("--thread", f"{adapter}@{adapter}/:{name}"))
+            raise CommandError(
+                f"nothing was erased, because thread {thread!r} is stored outside the namespace. "
+                f"If it is this tenant's, pass {option}"
+            )
+        found += own
+    return found
 
 
 async def _first_scan(eraser: Eraser) -> Plan:
@@ -211,7 +239,7 @@ def _warn(eraser: Eraser, plan: Plan, threads: list[str]) -> None:
         note(f"found no {kind} named {name!r}")
     used = {one.name for one in plan.records.get("key_prefixes", ())}
     for thread in threads:
-        if used.isdisjoint(thread_prefixes(thread)):
+        if used.isdisjoint(thread_prefixes(thread, eraser.home)):
             note(f"found no thread {thread!r}")
     if running := sum(run.running for run in plan.runs):
         note(f"this cancels {counted(running, 'unfinished run')}")
@@ -231,9 +259,11 @@ def _unattributed(eraser: Eraser) -> Iterator[str]:
         yield f"LangGraph threads of runs that are no longer known: {_some(orphans)}"
 
 
-def _option_for(thread: Thread) -> str:
+def _option_for(thread: Thread, home: str) -> str:
     """Return the option that erases a thread. Its name comes from users, so it is quoted."""
-    where = thread.adapter + ("" if thread.root == f"{thread.adapter}/" else f"@{thread.root}")
+    where = thread.adapter + (
+        "" if thread.root == f"{home}{thread.adapter}/" else f"@{thread.root}"
+    )
     name = f"{where}:{unquote(thread.name)}"
     if thread.adapter not in (ITEM, WORKSPACE) and name.isprintable() and ":" not in where:
         return command_line("", ("--thread", name))
@@ -254,7 +284,9 @@ def _report(
         limits = [f"inputs and results in parents outside the selection: {parents}", *limits]
     if eraser.blocked:
         limits = [f"runs that a running parent still needs: {_some(eraser.blocked)}", *limits]
-    left = dict(sorted((_option_for(one), why) for one, why in eraser.threads.left.items()))
+    left = dict(
+        sorted((_option_for(one, eraser.home), why) for one, why in eraser.threads.left.items())
+    )
     limits = [*[f"{option}: {why}" for option, why in list(left.items())[:_SHOWN]], *limits]
     if cli.out.is_json:
         cli.out.json(
@@ -295,7 +327,7 @@ def _conclude(eraser: Eraser, nodes: Mapping[str, str]) -> None:
     if left := eraser.threads.left:
         problems.append(
             f"{counted(len(left), 'thread')} may hold both the selected data and other people's: "
-            f"check, and add {_some(map(_option_for, left))} to erase all of it"
+            f"check, and add {_some(_option_for(one, eraser.home) for one in left)} to erase all of it"
         )
     if eraser.blocked:
         problems.append(

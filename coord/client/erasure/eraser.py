@@ -64,6 +64,7 @@ class Eraser:
         self._revision = self._seen = 0  # where this scan began, and how many records it has read
         self._patience_s = 0.0
         self.planner = Planner(selection)
+        self.home = f"{namespace}/" if namespace else ""  # the start of its keys
         self.threads = ThreadSearch(core, selection, namespace)
         self.show: Callable[[int, str, int | None], None] = lambda done, text, total: None
         self.removed: dict[str, set[str]] = defaultdict(set)

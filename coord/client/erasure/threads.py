@@ -15,6 +15,7 @@ from urllib.parse import unquote
 from coord.client.context import ClientContext
 from coord.client.erasure.planning import Plan, Selection
 from coord.client.erasure.traces import traces_of
+from coord.client.keys.confinement import unconfined
 from coord.client.kv import Kv, prefix_end
 from coord.client.topics.topics import Topics
 from coord.client.transport.errors import NotFoundError, PermissionDeniedError
@@ -100,7 +101,9 @@ class ThreadSearch:
             return False
         try:
             for prefix in thread.prefixes():
-                if (await self._kv.range(prefix, prefix_end(prefix), limit=1, keys_only=True)).kvs:
+                with unconfined():  # an adapter may have any prefix
+                    live = await self._kv.range(prefix, prefix_end(prefix), limit=1, keys_only=True)
+                if live.kvs:
                     return True
         except PermissionDeniedError:
             return True

@@ -10,9 +10,15 @@ from typing import Final
 
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
+from coord.client.keys.confinement import allowed_prefix, check_key
 from coord.client.lost import LostEvent
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import ClientClosedError, CoordError, NotFoundError
+from coord.client.transport.errors import (
+    ClientClosedError,
+    CoordError,
+    NotFoundError,
+    PermissionDeniedError,
+)
 from coord.common import clock
 from coord.common.records import dataclass
 from coord.pb import etcd_rpc_pb2 as pb
@@ -91,6 +97,13 @@ class _Renewals:
         return True
 
 
+async def confine_lease(core: ClientContext, lease_id: int, timeout_ms: Duration | None) -> None:
+    """Raise InvalidArgumentError if a lease has a key outside the client's namespace."""
+    if allowed_prefix(core):
+        with contextlib.suppress(PermissionDeniedError):  # then the caller's role decides
+            await Leases(core).get(lease_id, keys=True, timeout_ms=timeout_ms)
+
+
 class Leases:
     """Grant, renew and revoke leases. When a lease ends, the keys that were put with it are
     deleted in one revision. A lease does not depend on the client that was granted it."""
@@ -125,6 +138,7 @@ class Leases:
 
     async def revoke(self, lease_id: int, *, timeout_ms: Duration | None = None) -> bool:
         """End a lease and delete its keys. Returns False if it had already ended."""
+        await confine_lease(self._core, lease_id, timeout_ms)
         request = pb.LeaseRevokeRequest(ID=lease_id)
         deadline = self._core.deadline(timeout_ms)
         try:
@@ -141,6 +155,8 @@ class Leases:
         reply = await self._core.read(GET, request, timeout_ms)
         if reply.TTL < 0:
             return None
+        for key in reply.keys:
+            check_key(self._core, key)
         return LeaseInfo(lease_id, reply.grantedTTL * 1_000, reply.TTL * 1_000, tuple(reply.keys))
 
     async def list(self, *, timeout_ms: Duration | None = None) -> builtins.list[int]:

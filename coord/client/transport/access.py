@@ -138,6 +138,7 @@ class Access:
 
     def _adopt(self) -> None:
         given = self._source.current
+        self.namespace = given.namespace
         shown = {
             _TOKEN_KEY: f"Bearer {_encoded(given.token)}" if given.token else "",
             _NAMESPACE_KEY: _encoded(given.namespace),

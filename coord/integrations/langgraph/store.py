@@ -14,13 +14,15 @@ from langgraph.store.base import BaseStore, GetOp, Item, PutOp, SearchItem, Sear
 from langgraph.store.base.embed import ensure_embeddings, get_text_at_path
 
 from coord.client import Client, Compare, Delete, Fence, KeyValue, NotFoundError, Put
-from coord.common.threads import Writers, writers_in
+from coord.common.threads import LANGGRAPH, Writers, writers_in
 from coord.integrations.connection import AnyClient, Connection
-from coord.integrations.keys import check_prefix, names_in, path, scan
+from coord.integrations.keys import names_in, path, scan
+from coord.integrations.prefixes import Prefix
 from coord.integrations.writers import Writer
 
 Vectors = list[list[float]]
 
+_STORE: Final = "store/"
 _ORDERINGS: Final[Mapping[str, Callable[[Any, Any], bool]]] = {
     "$gt": operator.gt,
     "$gte": operator.ge,
@@ -34,7 +36,8 @@ class CoordStore(BaseStore):
 
     Without `client`, it uses the client of the running task. Inside a task, its writes are fenced
     by the task's lease. `index` and `ttl` are LangGraph's `IndexConfig` and `TTLConfig`. A search
-    reads every item under its namespace prefix. All keys start with `prefix`.
+    reads every item under its namespace prefix. All keys start with `prefix`, by default
+    `langgraph/` or `NAMESPACE/langgraph/`.
     """
 
     supports_ttl = True
@@ -45,11 +48,11 @@ class CoordStore(BaseStore):
         *,
         index: Mapping[str, Any] | None = None,
         ttl: Mapping[str, Any] | None = None,
-        prefix: str = "langgraph/",
+        prefix: str | None = None,
     ) -> None:
         self.ttl_config = ttl
         self._connection = Connection(client, "CoordStore")
-        self._prefix = check_prefix(prefix) + path("store")
+        self._prefix = Prefix(prefix, LANGGRAPH)
         self._embeddings = ensure_embeddings(index.get("embed")) if index else None
         self._fields = (index or {}).get("fields") or ["$"]
 
@@ -92,20 +95,32 @@ class CoordStore(BaseStore):
         self, op: Any, vectors: Any, writer: Writer, client: Client, fence: Fence | None
     ) -> Any:
         if isinstance(op, GetOp):
-            entry = await client.kv.get(self._prefix + path(*op.namespace, op.key))
+            root, key = await self._key(op, client)
+            entry = await client.kv.get(key)
             if entry is not None and op.refresh_ttl:
                 await _refresh(client, entry)
-            return entry and Item(**self._fields_of(entry, json.loads(entry.value)))
+            return entry and Item(**_fields_of(root, entry, json.loads(entry.value)))
         if isinstance(op, PutOp):
             return await self._put(op, [_unit(vector) for vector in vectors], writer, client, fence)
         if isinstance(op, SearchOp):
             return await self._search(op, _unit(vectors[0]) if len(vectors) else None, client)
         return await self._namespaces(op, client)
 
+    async def _key(self, op: Any, client: Client) -> tuple[str, str]:
+        """Return the prefix of the store's keys, and the key of an operation's item."""
+        key = _STORE + path(*op.namespace, op.key)
+        prefix = await self._prefix.of_key(client, key, _STORE + path(*op.namespace))
+        return prefix + _STORE, prefix + key
+
+    async def _root(self, names: Sequence[str], client: Client) -> str:
+        """Return the prefix of the store's keys, for a read of all items under these names."""
+        keys = _STORE + path(*names)
+        return await self._prefix.of_listing(client, keys, keys) + _STORE
+
     async def _put(
         self, op: Any, vectors: Vectors, writer: Writer, client: Client, fence: Fence | None
     ) -> None:
-        key, now = self._prefix + path(*op.namespace, op.key), datetime.now(UTC).isoformat()
+        (_, key), now = await self._key(op, client), datetime.now(UTC).isoformat()
         value = None if op.value is None else dict(op.value)
         try:
             json.dumps(value, allow_nan=False)
@@ -139,9 +154,10 @@ class CoordStore(BaseStore):
             found.sort(key=operator.itemgetter(0), reverse=True)
             del found[end:]
 
-        async for entry in scan(client, self._prefix + path(*op.namespace_prefix)):
+        root = await self._root(op.namespace_prefix, client)
+        async for entry in scan(client, root + path(*op.namespace_prefix)):
             stored = json.loads(entry.value)
-            fields = self._fields_of(entry, stored)
+            fields = _fields_of(root, entry, stored)
             # The last name in a key is that of the item, not of a namespace.
             is_inside = len(fields["namespace"]) >= len(op.namespace_prefix)
             if is_inside and _matches(stored["value"], op.filter or {}):
@@ -159,19 +175,18 @@ class CoordStore(BaseStore):
         conditions = op.match_conditions or ()
         start = next((one.path for one in conditions if one.match_type == "prefix"), ())
         fixed = start[: start.index("*")] if "*" in start else start
-        found = set()
-        async for entry in scan(client, self._prefix + path(*fixed), keys_only=True):
-            namespace = tuple(names_in(entry.key, self._prefix)[:-1])
+        root, found = await self._root(fixed, client), set()
+        async for entry in scan(client, root + path(*fixed), keys_only=True):
+            namespace = tuple(names_in(entry.key, root)[:-1])
             if all(_meets(namespace, condition) for condition in conditions):
                 found.add(namespace[: op.max_depth])
         return sorted(found)[op.offset : op.offset + op.limit]
 
-    def _fields_of(self, entry: KeyValue, stored: Mapping[str, Any]) -> dict[str, Any]:
-        *namespace, key = names_in(entry.key, self._prefix)
-        times = {
-            name: datetime.fromisoformat(stored[name]) for name in ("created_at", "updated_at")
-        }
-        return {"namespace": tuple(namespace), "key": key, "value": stored["value"], **times}
+
+def _fields_of(root: str, entry: KeyValue, stored: Mapping[str, Any]) -> dict[str, Any]:
+    *namespace, key = names_in(entry.key, root)
+    times = {name: datetime.fromisoformat(stored[name]) for name in ("created_at", "updated_at")}
+    return {"namespace": tuple(namespace), "key": key, "value": stored["value"], **times}
 
 
 async def _refresh(client: Client, entry: KeyValue) -> None:

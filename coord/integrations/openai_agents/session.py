@@ -23,11 +23,11 @@ from agents.memory.session_settings import resolve_session_limit
 from agentnode.handler.adapters import has_legacy_journal
 from coord.client import Client, Compare, Delete, Fence, KeyValue, NotFoundError, Put, prefix_end
 from coord.client.sync import Client as BlockingClient
-from coord.common.threads import WRITERS
+from coord.common.threads import SESSION, WRITERS
 from coord.integrations.agent_steps import digest
 from coord.integrations.connection import Connection
-from coord.integrations.keys import check_prefix
 from coord.integrations.openai_agents.run import current_run
+from coord.integrations.prefixes import Prefix
 from coord.integrations.writers import Writer
 
 _MAX_INLINE_BYTES: Final = 262_144
@@ -40,7 +40,7 @@ class CoordSession:
 
     Without `client`, it uses the client of the running task. Inside a task, its writes are fenced
     by the task's lease. Concurrent writers lose nothing, and the items of one call stay together.
-    Its keys start with `prefix`.
+    Its keys start with `prefix`, by default `openai-agents/` or `NAMESPACE/openai-agents/`.
     """
 
     def __init__(
@@ -48,14 +48,14 @@ class CoordSession:
         session_id: str,
         client: Client | BlockingClient | None = None,
         *,
-        prefix: str = "openai-agents/",
+        prefix: str | None = None,
         session_settings: SessionSettings | None = None,
     ) -> None:
         if not isinstance(session_id, str) or not 0 < len(session_id.encode()) <= _MAX_ID_BYTES:
             raise ValueError(f"session_id must be a string of 1 to {_MAX_ID_BYTES} bytes")
         self.session_id = session_id
         self.session_settings = session_settings
-        self._prefix = check_prefix(prefix)
+        self._prefix = Prefix(prefix, SESSION)
         self._connection = Connection(client, "CoordSession")
 
     async def get_items(self, limit: int | None = None) -> list[Any]:
@@ -83,7 +83,9 @@ class CoordSession:
         run, write_id = current_run(), ""
 
         async def work(client: Client, fence: Fence | None) -> Any:
-            return await operation(_History(client, fence, self._prefix, self.session_id, write_id))
+            items = f"{quote(self.session_id, safe='')}/items/"
+            prefix = await self._prefix.of_thread(client, items, self.session_id)
+            return await operation(_History(client, fence, prefix, self.session_id, write_id))
 
         if run is None:
             return await self._connection.run(work)
@@ -93,7 +95,7 @@ class CoordSession:
             return [] if name == "get" else None
         subject = self.session_id
         if not has_legacy_journal(run.steps.ctx):  # an adapter's step is identified by its key
-            subject = json.dumps([self._prefix, subject, data], sort_keys=True)
+            subject = json.dumps([self._prefix.plain, subject, data], sort_keys=True)
         key = run.steps.next_key(f"session.{name}", subject)
         write_id = digest(f"{run.steps.ctx.task_id}/{key}")
         return await run.step(key, lambda: self._connection.run(work))

@@ -18,6 +18,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from coord.client import Client
+from coord.client.keys.confinement import confine
 from coord.client.transport.retry import Deadline
 from coord.common.following_wait import FollowingWait
 from coord.common.request_defaults import fill_defaults, fill_dialect
@@ -70,6 +71,7 @@ async def serve_call(method: ApiMethod, request: Request) -> Response:
     wait = FollowingWait(message) if isinstance(message, task_pb2.WaitTasksRequest) else None
     with ExitStack() as until_sent:
         async with lease as client:
+            confine(client._core, message)
             async with uploaded(client, message):
                 ask = partial(_call, client, method, message)
                 until = Deadline(getattr(message, "wait_ms", 0) or 1)

@@ -13,7 +13,10 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
+from coord.client.keys.confinement import confine
+from coord.client.keys.leases import confine_lease
 from coord.client.transport.errors import CoordError, UnimplementedError
+from coord.pb.etcd_rpc_pb2 import LeaseRevokeRequest
 from coord.web.api.calls import converted, json_response
 from coord.web.api.json_reader import read_message, read_messages
 from coord.web.api.methods import client_method
@@ -132,6 +135,9 @@ async def _call(request: Request, method: streams.Method, kind: Kind, message: A
     lease = login_client(request, message.name) if kind is Kind.LOGIN else client_for(request)
     async with lease as client:
         core = client._core
+        confine(core, message)
+        if isinstance(message, LeaseRevokeRequest) or getattr(message, "keys", False):
+            await confine_lease(core, message.ID, None)
         if kind in {Kind.READ, Kind.LOGIN}:
             return await core.read(method, message, None)
         if kind is Kind.WRITE:
@@ -151,6 +157,8 @@ async def _results(
         client_for(request) as client,
         aclosing(_STREAMS[kind](client, method, messages)) as responses,
     ):
+        for message in messages:
+            confine(client._core, message)
         async for one in responses:
             yield one and await converted(one.ByteSize(), partial(message_json, one))
 

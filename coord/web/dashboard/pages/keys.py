@@ -8,6 +8,7 @@ import asyncio
 from typing import Final
 
 from coord.client import Compare, Delete, KeyValue, KeyVersion, NotFoundError, Put
+from coord.client.keys.confinement import namespace_prefix
 from coord.client.kv import prefix_end
 from coord.web.dashboard.diff import diff
 from coord.web.dashboard.reading import optional
@@ -26,7 +27,8 @@ _VERSIONS: Final = 15
 
 @section.page("keys", title="Keys", refresh_ms=0)
 async def keys(visit: Visit) -> dict[str, object]:
-    prefix, contains = visit.text("prefix"), visit.text("contains")
+    prefix = visit.text("prefix") or namespace_prefix(visit.client._core)
+    contains = visit.text("contains")
     searched = await optional(_search(visit, prefix.encode(), contains.encode()))
     found, resume = searched or ([], b"")
     query = {"prefix": prefix, "contains": contains}

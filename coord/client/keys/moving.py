@@ -1,0 +1,125 @@
+"""Moves keys and named blobs into a namespace, by putting `NAMESPACE/` before their names.
+
+Blobs are copied first and deleted last, and each key moves in a transaction. An interrupted move
+therefore loses nothing, and repeating it finishes it."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import AsyncIterator, Collection, Sequence
+from contextlib import aclosing
+from typing import Any, Final
+
+import msgpack
+
+from coord.client import Client, Compare, Delete, FailedPreconditionError, KeyValue, Put, prefix_end
+from coord.client.keys.confinement import namespace_prefix, unconfined
+from coord.common.threads import LANGGRAPH, SESSION, thread_of
+
+_PAGE_KEYS: Final = 100
+_BATCH_BYTES: Final = 1024 * 1024
+_SWEPT: Final = f"{LANGGRAPH}/swept".encode()  # each prefix of a saver has its own
+
+
+async def move_into_namespace(client: Client, prefixes: Sequence[str]) -> tuple[int, int]:
+    """Move everything with these prefixes, and return the numbers of keys and blobs. Raises
+    FailedPreconditionError instead of overwriting anything."""
+    home = namespace_prefix(client._core)
+    for prefix in prefixes:
+        if home.startswith(prefix) or prefix.startswith(home):
+            raise ValueError(f"the prefix {prefix!r} overlaps with the namespace's own, {home!r}")
+    with unconfined():
+        blobs = {one.name for prefix in prefixes for one in await client.blobs.list(prefix)}
+        await _check_free(client, home, prefixes, blobs)
+        for name in blobs:
+            await client.blobs.put(home + name, client.blobs.stream(name))
+        moved = 0
+        for are_heads in False, True:  # a LangGraph thread appears with its head, so that is last
+            for prefix in prefixes:
+                async for batch in _batches(client, prefix):
+                    due = [one for one in batch if (b"/head/" in one.key) == are_heads]
+                    moved += await _move(client, home, due, blobs)
+        for name in blobs:
+            await client.blobs.delete(name)
+    return moved, len(blobs)
+
+
+async def _check_free(client: Client, home: str, prefixes: Sequence[str], blobs: set[str]) -> None:
+    for prefix in prefixes:
+        async for batch in _batches(client, prefix):
+            targets = [home.encode() + one.key for one in batch]
+            if not (await client.kv.txn([Compare.missing(one) for one in targets])).succeeded:
+                taken = [one for one in targets if await client.kv.get(one)]
+                raise _taken("key", (taken or targets)[0].decode(errors="backslashreplace"))
+        for blob in await client.blobs.list(home + prefix):
+            name = blob.name.removeprefix(home)
+            if name in blobs and await _digest(client, name) != await _digest(client, blob.name):
+                raise _taken("blob", blob.name)
+
+
+def _taken(kind: str, name: str) -> FailedPreconditionError:
+    message = f"nothing was moved, because the {kind} {name!r} exists: delete one of the two"
+    return FailedPreconditionError(message, "MOVE_CONFLICT")
+
+
+async def _digest(client: Client, blob: str) -> bytes:
+    digest = hashlib.sha256()
+    async with aclosing(client.blobs.stream(blob)) as chunks:
+        async for chunk in chunks:
+            digest.update(chunk)
+    return digest.digest()
+
+
+async def _batches(client: Client, prefix: str) -> AsyncIterator[list[KeyValue]]:
+    """Yield the entries with a prefix, in groups that fit in one transaction."""
+    first, end = prefix.encode(), prefix_end(prefix)
+    while page := (await client.kv.range(first, end, limit=_PAGE_KEYS)).kvs:
+        first, batch, size = page[-1].key + b"\0", list[KeyValue](), 0
+        for one in page:
+            if batch and size + len(one.value) > _BATCH_BYTES:
+                yield batch
+                batch, size = [], 0
+            if one.key != _SWEPT:
+                batch.append(one)
+                size += len(one.value)
+        if batch:
+            yield batch
+
+
+async def _move(client: Client, home: str, batch: list[KeyValue], blobs: set[str]) -> int:
+    conditions: list[Compare] = []
+    changes: list[Put | Delete] = []
+    for one in batch:
+        target = home.encode() + one.key
+        conditions += Compare.mod_revision(one.key, "=", one.mod_revision), Compare.missing(target)
+        changes += Put(target, _value_after(one, home, blobs), one.lease), Delete(one.key)
+    if batch and not (await client.kv.txn(conditions, changes)).succeeded:
+        raise FailedPreconditionError(
+            "keys changed during the move: stop the programs that write them, and move them again",
+            "MOVE_CONFLICT",
+        )
+    return len(batch)
+
+
+def _value_after(entry: KeyValue, home: str, blobs: Collection[str]) -> bytes:
+    """The values of threads and sessions contain the names of their blobs."""
+
+    def renamed(part: Any) -> Any:
+        if isinstance(part, list):
+            return [renamed(one) for one in part]
+        if isinstance(part, dict):
+            return {name: renamed(one) for name, one in part.items()}
+        return home + part if isinstance(part, str) and part in blobs else part
+
+    thread = thread_of(entry.key, entry.value)
+    adapter = thread.adapter if thread else SESSION if b"/done/" in entry.key else ""
+    try:
+        if adapter == SESSION and entry.value.startswith(b'"'):
+            if (name := json.loads(entry.value)) in blobs:
+                return json.dumps(home + name).encode()
+        elif adapter == LANGGRAPH and b"/blob/" in entry.value:
+            return bytes(msgpack.packb(renamed(msgpack.unpackb(entry.value))))
+    except ValueError:  # an application's own key that only looks like one of those
+        pass
+    return entry.value

@@ -1,0 +1,89 @@
+"""Reads stored data: the threads that 0.9.0 wrote under a default prefix without the namespace.
+
+This chooses the prefix under which an adapter finds a thread. A prefix that the application gave is
+used as it is. The default one follows `NAMESPACE/`."""
+
+from __future__ import annotations
+
+from coord.client import Client, FailedPreconditionError, PermissionDeniedError, prefix_end
+from coord.client.keys.confinement import namespace_prefix, unconfined
+from coord.common.advice import Option, cited
+from coord.integrations.keys import check_prefix
+from coord.workflow.sparing import is_caller_spared
+
+
+class Prefix:
+    """The prefix of an adapter's keys and blobs. `plain` is that prefix without a namespace."""
+
+    def __init__(self, given: str | None, adapter: str) -> None:
+        self.plain = check_prefix(adapter if given is None else given)
+        self._adapter, self._is_given = adapter, given is not None
+
+    def home(self, client: Client) -> str:
+        """Return the prefix for new data."""
+        return self.plain if self._is_given else namespace_prefix(client._core) + self.plain
+
+    async def of_thread(self, client: Client, keys: str, thread: str) -> str:
+        """Return the prefix of a thread that has keys that start with `keys`, after that prefix.
+        `thread` is its name for `--thread`. Raises FailedPreconditionError if it must be moved."""
+        return await self._locate(client, keys, self._option(thread))
+
+    async def of_key(self, client: Client, keys: str, group: str) -> str:
+        """Like `of_thread`, for one item of a group whose items are read together."""
+        return await self._locate(client, keys, self.plain + group, group=group)
+
+    async def of_listing(
+        self, client: Client, keys: str, group: str = "", thread: str | None = None
+    ) -> str:
+        """Like the others, for a call that reads many. It must not miss any that were not moved."""
+        selection = self.plain + group if thread is None else self._option(thread)
+        return await self._locate(client, keys, selection, group=keys, is_listing=True)
+
+    def _option(self, thread: str) -> Option:
+        return "--thread", f"{self._adapter}:{thread}"
+
+    async def _locate(
+        self,
+        client: Client,
+        keys: str,
+        selection: str | Option,
+        *,
+        group: str | None = None,
+        is_listing: bool = False,
+    ) -> str:
+        home = self.home(client)
+        if home == self.plain or (not is_listing and await _exist(client, home + keys)):
+            return home
+        try:
+            is_left = await _exist(client, self.plain + keys)
+        except PermissionDeniedError:
+            return home
+        if is_caller_spared():
+            # A worker of 0.9.0 may continue this run, so its new threads stay where that one looks.
+            has_moved = not is_left and group is not None and await _exist(client, home + group)
+            return home if has_moved else self.plain
+        if not is_left:
+            return home
+        raise FailedPreconditionError(
+            f"keys that start with {self.plain + keys!r} are outside namespace "
+            f"{namespace_prefix(client._core)[:-1]!r}, where the default prefix is now {home!r}. "
+            f"To keep using them, pass prefix={self.plain!r} to the adapter. To move them, run "
+            f"{cited('coord kv move', selection)} in this namespace. If they belong to another "
+            f"tenant, pass prefix={home!r}",
+            "THREAD_OUTSIDE_NAMESPACE",
+        )
+
+
+async def is_left_behind(client: Client, own: str, plain: str) -> bool:
+    """Return whether a thread has no keys with its `own` prefix, but readable ones with `plain`."""
+    try:
+        return not await _exist(client, own) and await _exist(client, plain)
+    except PermissionDeniedError:
+        return False
+
+
+async def _exist(client: Client, prefix: str) -> bool:
+    with unconfined():
+        return bool(
+            (await client.kv.range(prefix, prefix_end(prefix), limit=1, keys_only=True)).kvs
+        )
