@@ -57,8 +57,7 @@ class Store:
                 continue
             try:
                 signed = self._own.archive.signed(self._own.keys[0], stored)
-                with unconfined():
-                    await self._client.blobs.put(prefix + self._name, signed)
+                await self._client.blobs.put(prefix + self._name, signed)
             except PermissionDeniedError:
                 if len(self._prefixes) == 1:
                     raise
@@ -97,8 +96,7 @@ class Store:
                     del self._started[name]
                 # Until the cluster counted this worker, another one may have deleted its release.
                 if is_due or poll == 1 or not reviewed >= names:
-                    with unconfined():
-                        await self._review(needed, deletes=is_due)
+                    await self._review(needed, deletes=is_due)
                     reviewed = names
                 self.offer(self._former_types())
             except CoordError as error:
@@ -142,7 +140,7 @@ class Store:
                     self._log.info("release deleted, because no run needs it", release=name)
 
     async def _delete(self, blob: str) -> bool:
-        with suppress(PermissionDeniedError):
+        with suppress(PermissionDeniedError), unconfined():
             await self._client.kv.delete(blob)  # its origin
         return await self._client.blobs.delete(blob)
 
@@ -176,12 +174,11 @@ async def download(client: Client, name: str) -> bytes:
 async def _download(client: Client, blob: str) -> bytes:
     stored = bytearray()
     try:
-        with unconfined():
-            async with aclosing(client.blobs.stream(blob)) as chunks:
-                async for chunk in chunks:
-                    stored += chunk
-                    if len(stored) > MAX_STORED_BYTES:
-                        raise UnusableError("its blob is larger than a release can be")
+        async with aclosing(client.blobs.stream(blob)) as chunks:
+            async for chunk in chunks:
+                stored += chunk
+                if len(stored) > MAX_STORED_BYTES:
+                    raise UnusableError("its blob is larger than a release can be")
     except NotFoundError:
         raise UnusableError(f"its blob {blob} was deleted") from None
     except PermissionDeniedError as error:

@@ -218,7 +218,7 @@ class _Apart:
             found = await self._services.kv.get(key)
         return None if found is None else wire.bytes_to_json(found.value)
 
-    async def _delete(self, key: str) -> bool:
+    async def _delete(self, key: str) -> object:
         with unconfined():
             return await self._services.kv.delete(key)
 

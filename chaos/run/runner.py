@@ -31,6 +31,7 @@ from chaos.testbed.disk_image import DISK_IMAGES
 from chaos.workloads import WORKLOADS
 from chaos.workloads.base import Surroundings, WorkloadOptions
 from coord.client import Client
+from coord.client.keys.confinement import unconfined
 from coord.localcluster.launch import Setting
 
 ROLES_EVERY_S = 1.0
@@ -138,6 +139,7 @@ class Run:
         with (
             tempfile.TemporaryDirectory(prefix="chaos-") as directory,
             (out / "history.jsonl").open("w", encoding="utf-8") as history,
+            unconfined(),  # the keys of the workloads do not start with WORKLOAD_NAMESPACE
         ):
             cluster = ClusterUnderTest(
                 Path(directory),

@@ -73,8 +73,8 @@ class Client:
     uses TLS for all connections.
 
     `namespace` scopes the queues, locks and other names that the client uses. It defaults to
-    COORD_NAMESPACE, then to the namespace in the credentials. With a namespace, the names of keys
-    and blobs must start with `NAMESPACE/`.
+    COORD_NAMESPACE, then to the namespace in the credentials. With a namespace, keys must
+    start with `NAMESPACE/`.
 
     The client compresses large payloads, results, checkpoints, outcomes, signal values and blobs
     when that pays. Readers always get plain bytes. `compress=False` turns this off.

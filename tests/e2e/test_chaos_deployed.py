@@ -50,9 +50,12 @@ async def ended(process: asyncio.subprocess.Process) -> tuple[int | None, str, s
 
 async def contents(cluster: ClusterUnderTest, namespace: str = "") -> list[object]:
     """All keys, and the names in one namespace."""
-    async with cluster.client("test", namespace=namespace, use_session=False) as client:
+    async with (
+        cluster.client("test", use_session=False) as everyone,
+        cluster.client("test", namespace=namespace, use_session=False) as client,
+    ):
         return [
-            *(one.key for one in await client.kv.get_prefix("")),
+            *(one.key for one in await everyone.kv.get_prefix("")),
             *(one.queue for one in await client.queues.list()),
             *await client.topics.list(),
             *await client.schedules.list(),

@@ -40,7 +40,9 @@ async def test_streams_continue_and_resume_after_a_leader_kill(default_cluster: 
         async with (
             first.stream("GET", output) as chunks,
             first.stream("GET", progress) as events,
-            first.stream("POST", "/v3/watch", json={"create_request": {"key": "aw=="}}) as watch,
+            first.stream(
+                "POST", "/v3/watch", json={"create_request": {"key": "d2ViL2s="}}
+            ) as watch,
         ):
             chunk_lines, event_lines = chunks.aiter_lines(), events.aiter_lines()
             watch_lines = watch.aiter_lines()
@@ -49,7 +51,7 @@ async def test_streams_continue_and_resume_after_a_leader_kill(default_cluster: 
             assert json.loads(await anext(watch_lines))["result"]["created"]
 
             await asyncio.to_thread(lambda: cluster.kill(cluster.wait_for_leader()))
-            await second.post("/v3/kv/put", json={"key": "aw==", "value": "MQ=="})
+            await second.post("/v3/kv/put", json={"key": "d2ViL2s=", "value": "MQ=="})
             await emit(second, task, {"data": 1}, {"data": 2})
             await complete(second, task)
             await complete(second, (await claim(second, wait_ms=10_000))[0], "done")

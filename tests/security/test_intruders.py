@@ -7,19 +7,26 @@ from __future__ import annotations
 
 import asyncio
 import re
+from base64 import b64encode
 from typing import Any, Final
 
 import pytest
 
+from coord.client.keys import confinement
 from coord.core.domains import REGISTRY
 from coord.core.journal import commands as journal_handlers
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.tables import TaskTables
 from coord.node.codec.row import PROTO_METHODS
 from coord.pb import output_pb2, stream_pb2, work_pb2
+from coord.web.api.json_writer import write_message
+from coord.web.etcd import gateway
+from coord.web.etcd.answers import message_json
 from tests.support.intruders import (
+    SECRET,
     Fields,
     Known,
+    Outcome,
     ask,
     attempt,
     holder_cases,
@@ -31,6 +38,7 @@ from tests.support.intruders import (
 from tests.support.rpc import refused
 from tests.support.secured import Person, Secured
 from tests.support.virtual_time import on_virtual_time
+from tests.support.web import web_client
 
 pytestmark = on_virtual_time
 
@@ -87,6 +95,11 @@ BEYOND_ONE_NODE: Final = {
     "Cluster/RemoveMember",
     "Cluster/TransferLeader",
 }
+OF_THE_CLUSTER: Final = re.compile(
+    r"(Cluster|Backups|Auth)/.*|History/Configure|KV/Compact|Lease/LeaseKeepAlive"
+).fullmatch
+"""Methods that concern no namespace, so that only roles restrict them."""
+ETCD_ROUTES: Final = {path: f"/v3/{name}" for name, (path, _) in gateway.METHODS.items()}
 THINGS: Final = ("queue", "key", "lock", "limit", "worker", "session", "workflow")
 SAMPLE: Final = Known(1, "t1", 1, "t2", "t3", 1, 1, "k1", "d", 1)
 
@@ -188,15 +201,18 @@ async def test_an_intruder_changes_nothing_and_learns_nothing(intruder: Any, cas
         assert await breaches(node, known, await intruder(node), cases_of) == []
 
 
-async def damage_by_tenant(node: Secured, known: Known, cases: Cases) -> list[str]:
+async def damage_by_tenant(
+    node: Secured, known: Known, cases: Cases, send: Any = attempt, where: str = "team"
+) -> list[str]:
     """Make requests in another namespace, where they are allowed. IDs and tokens are global, so
-    each command has to check itself that they belong to its namespace."""
-    eve, found = await node.person("eve", ("admin", "team"), namespace="team"), []
+    each command has to check itself that they belong to its namespace. `where` is the namespace of
+    the tenant's role."""
+    eve, found = await node.person("eve", ("admin", where), namespace="team"), []
     session = await eve.open_session(600_000)
     # The victim's rows, without the counters of the whole cluster.
     owned = {one for one in rows(node, session) if not one[0].endswith(("_meta", "_totals"))}
     for method, fields in cases:
-        _, text = await attempt(eve, method, 0 if "header" in fields else session, **fields)
+        _, text = await send(eve, method, 0 if "header" in fields else session, **fields)
         if "classified" in text:
             found.append(f"{method} leaks: {text}")
         lost = owned.difference(rows(node, session))
@@ -221,6 +237,36 @@ async def test_a_lookup_that_ignores_the_namespace_is_found(
         )
         cases = [one for one in all_cases(known) if one[0].startswith("Tasks/S")]
         assert "Tasks/SetPriority changes tasks" in await damage_by_tenant(node, known, cases)
+
+
+async def damage_over_http(node: Secured, known: Known) -> list[str]:
+    """Like `damage_by_tenant`, with every right, as in a cluster without access control."""
+
+    async def send(eve: Person, method: str, session: int, /, **fields: Any) -> Outcome:
+        path, request = path_of(method), request_for(method, fields, session)
+        body = message_json(request) if path in ETCD_ROUTES else write_message(request)
+        url = ETCD_ROUTES.get(path, path)
+        text = (await http.post(url, content=body, headers=dict(eve.metadata))).text
+        return Outcome("", text.replace(b64encode(SECRET).decode(), SECRET.decode()))
+
+    cases = [one for one in all_cases(known) if not OF_THE_CLUSTER(one[0])]
+    cases.remove(("Lease/LeaseRevoke", {"ID": 8}))  # a lease without keys is in no namespace
+    async with web_client(node.node.address) as http:
+        return await damage_by_tenant(node, known, cases, send, "*")
+
+
+@pytest.mark.slow
+async def test_a_namespace_separates_tenants_even_without_roles() -> None:
+    async with victim() as (node, known):
+        assert await damage_over_http(node, known) == []
+
+
+@pytest.mark.slow
+async def test_a_key_that_escapes_its_namespace_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(confinement, "_ranges_in", lambda message: ())
+    async with victim() as (node, known):
+        found = {one.partition(":")[0] for one in await damage_over_http(node, known)}
+    assert {"KV/Range leaks", "KV/Put changes kv"} <= found
 
 
 def effects(known: Known) -> Cases:

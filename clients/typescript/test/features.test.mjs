@@ -258,6 +258,20 @@ describe("locks and keys", { concurrency: true }, () => {
     assert.equal(await run.result({ timeoutMs: 30_000 }), 2);
   });
 
+  it("keeps the client of a namespace to its keys", async () => {
+    const [tenant, key] = [new Client({ namespace: "acme" }), randomUUID()];
+    try {
+      await client.put(key, "shared");
+      for (const call of [() => tenant.get(key), () => tenant.put(key, "own"), () => tenant.delete(key)]) {
+        await assert.rejects(call, { reason: "INVALID_ARGUMENT", message: /start with "acme\/"/ });
+      }
+      assert.equal(await tenant.put(`acme/${key}`, "own"), true);
+      assert.equal((await client.get(key)).value.toString(), "shared");
+    } finally {
+      await tenant.close();
+    }
+  });
+
   it("compares revisions", async () => {
     const key = randomUUID();
     assert.deepEqual(

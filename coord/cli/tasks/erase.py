@@ -325,9 +325,10 @@ def _conclude(eraser: Eraser, nodes: Mapping[str, str]) -> None:
         if state not in ("wiped", _INCOMPLETE)
     ]
     if left := eraser.threads.left:
+        options = _some(_option_for(one, eraser.home) for one in left)
         problems.append(
             f"{counted(len(left), 'thread')} may hold both the selected data and other people's: "
-            f"check, and add {_some(_option_for(one, eraser.home) for one in left)} to erase all of it"
+            f"check, and add {options} to erase all of it"
         )
     if eraser.blocked:
         problems.append(

@@ -20,7 +20,6 @@ from coord.client.blobs.transfer import (
 )
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
-from coord.client.keys.confinement import check_key, confine
 from coord.client.paging import Pager
 from coord.client.transport.errors import FailedPreconditionError
 from coord.common.pointers import is_pointer
@@ -35,8 +34,7 @@ class Blobs:
     workflows are blobs too: pass `task_id` or `workflow_id` to read, list or delete those.
 
     Blobs travel in chunks, and `timeout_ms` applies to each chunk. A transfer continues when the
-    leader changes. A named blob has the access rules of the key with the same name. In a named
-    namespace, its name must start with `NAMESPACE/`, and listings show only such names."""
+    leader changes. A named blob has the access rules of the key with the same name."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -50,7 +48,6 @@ class Blobs:
         Files and plain iterables are read in another thread, one chunk at a time. Raises
         InvalidArgumentError (TOO_LARGE) above 1 GiB.
         """
-        check_key(self._core, name)
         reply, size = await upload(self._core, data, timeout_ms, name=name)
         return BlobInfo(name, size, reply.upload, reply.written_unix_ms)
 
@@ -64,7 +61,7 @@ class Blobs:
     ) -> bytes:
         """Return a whole blob. Raises NotFoundError (BLOB_NOT_FOUND) if it does not exist. Use
         `stream` or `download` to read it with bounded memory."""
-        owner = self._owner(name, task_id, workflow_id)
+        owner = Owner(task_id, workflow_id)
         for _ in range(_RESTARTS):
             try:
                 return await download_whole(self._core, name, owner, timeout_ms)
@@ -83,7 +80,7 @@ class Blobs:
     ) -> AsyncGenerator[bytes]:
         """Yield a blob in chunks. If it is replaced during the read, the stream raises
         FailedPreconditionError (BLOB_CHANGED), and if it is deleted, NotFoundError."""
-        owner = self._owner(name, task_id, workflow_id)
+        owner = Owner(task_id, workflow_id)
         async with aclosing(download(self._core, name, owner, timeout_ms)) as chunks:
             async for chunk in chunks:
                 yield chunk
@@ -99,7 +96,7 @@ class Blobs:
     ) -> int:
         """Write a blob to a path or a binary file, and return its size. A path is replaced only
         once the whole blob has arrived. Raises the same errors as `stream`."""
-        owner = self._owner(name, task_id, workflow_id)
+        owner = Owner(task_id, workflow_id)
         async with aclosing(download(self._core, name, owner, timeout_ms)) as chunks:
             return await write_to(target, chunks)
 
@@ -121,7 +118,6 @@ class Blobs:
         request = pb.ListBlobsRequest(
             prefix=prefix, task_id=task_id, workflow_id=workflow_id, owned=owned
         )
-        confine(self._core, request)
         pager = Pager(self._core, timeout_ms, limit, per_page=True)
         return await pager.collect(LIST_BLOBS, request, "blobs", _info, more="next", after="next")
 
@@ -141,7 +137,6 @@ class Blobs:
                 header=header, name=name, task_id=task_id, workflow_id=workflow_id
             )
 
-        self._owner(name, task_id, workflow_id)
         return (await self._core.write(DELETE_BLOB, build, timeout_ms)).deleted
 
     async def upload_value(
@@ -176,12 +171,6 @@ class Blobs:
         if not is_pointer(pointer):
             return False
         return (await self._core.write(DELETE_BLOB, build, timeout_ms)).deleted
-
-    def _owner(self, name: str, task_id: str, workflow_id: str) -> Owner:
-        """Return the owner of a blob. One without an owner must be in the client's namespace."""
-        if not (task_id or workflow_id):
-            check_key(self._core, name)
-        return Owner(task_id, workflow_id)
 
 
 def _info(one: pb.BlobInfo) -> BlobInfo:

@@ -1,4 +1,4 @@
-"""Keeps a client with a named namespace to the keys and named blobs that start with `NAMESPACE/`.
+"""Keeps a client with a named namespace to the keys that start with `NAMESPACE/`.
 
 All namespaces share one key space, so equal names in two of them would otherwise be one key. This
 prevents mistakes, and is no access control: only roles restrict what a caller can send."""
@@ -21,7 +21,7 @@ _is_exempt: Final = ContextVar("is_exempt", default=False)
 
 @contextmanager
 def unconfined() -> Iterator[None]:
-    """Allow every key and blob in the block, for the SDK's own keys and an adapter's prefix."""
+    """Allow every key in the block, for the SDK's own keys and an adapter's prefix."""
     with _is_exempt.set(True):
         yield
 
@@ -39,19 +39,14 @@ def allowed_prefix(core: ClientContext) -> str:
 
 
 def confine(core: ClientContext, request: Any) -> None:
-    """Raise InvalidArgumentError if a request names a key or blob that the caller may not use. A
-    listing of all named blobs is narrowed to those that it may use."""
-    if not (core.caller.discovery.access.namespace and (prefix := allowed_prefix(core))):
-        return
-    if request.DESCRIPTOR.name == "ListBlobsRequest":
-        is_named = not (request.task_id or request.workflow_id or request.owned)
-        request.prefix = request.prefix or (prefix if is_named else "")
-    for key, range_end in _ranges_in(request):
-        check_key(core, key, range_end)
+    """Raise InvalidArgumentError if a request names a key that the caller may not use."""
+    if core.caller.discovery.access.namespace:
+        for key, range_end in _ranges_in(request):
+            check_key(core, key, range_end)
 
 
 def check_key(core: ClientContext, key: str | bytes, range_end: bytes = b"") -> None:
-    """Like `confine`, for one key or range, or for the name of a blob."""
+    """Like `confine`, for one key or range."""
     if not (prefix := allowed_prefix(core)):
         return
     first, start = _encoded(key), _encoded(prefix)
@@ -60,7 +55,7 @@ def check_key(core: ClientContext, key: str | bytes, range_end: bytes = b"") -> 
     shown = first[:_SHOWN_BYTES].strip(b"\0").decode(errors="backslashreplace")
     what = f"the range that starts at {shown!r} reaches" if range_end else f"{shown!r} is"
     raise InvalidArgumentError(
-        f"{what} outside namespace {prefix[:-1]!r}, whose keys and named blobs start with "
+        f"{what} outside namespace {prefix[:-1]!r}, whose keys start with "
         f"{prefix!r}: add that prefix, or use a client without a namespace. To keep data that is "
         f"stored without the prefix, run {cited('coord kv move', 'PREFIX')} in this namespace",
         "INVALID_ARGUMENT",
@@ -91,20 +86,3 @@ def _ranges_in(message: Any) -> Iterator[tuple[str | bytes, bytes]]:
         case "FencedTxnRequest":
             yield from _ranges_in(message.txn)
             yield from ((one, b"") for one in message.own)
-        case _:
-            yield from ((one, b"") for one in _blobs_in(message) if one)
-
-
-def _blobs_in(message: Any) -> tuple[str, ...]:
-    """Return the names and prefixes of named blobs. Other blobs belong to a run or a topic."""
-    match message.DESCRIPTOR.name:
-        case "WriteBlobRequest":
-            return (message.name,)
-        case "ReadBlobRequest" | "DeleteBlobRequest":
-            has_owner = message.task_id or message.workflow_id or getattr(message, "topic", "")
-            return () if has_owner else (message.name,)
-        case "ListBlobsRequest":
-            return (message.prefix,)
-        case "LinkBlobsRequest":
-            return message.source_prefix, message.target_prefix
-    return ()

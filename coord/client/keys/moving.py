@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import aclosing
 from typing import Any, Final
@@ -19,6 +20,7 @@ from coord.common.threads import LANGGRAPH, SESSION, thread_of
 
 _PAGE_KEYS: Final = 100
 _BATCH_BYTES: Final = 1024 * 1024
+_A2A_TASK: Final = re.compile(rb"(.*/)task/([^/]*/[^/]*/)").fullmatch
 _SWEPT: Final = f"{LANGGRAPH}/swept".encode()  # each prefix of a saver has its own
 
 
@@ -35,6 +37,8 @@ async def move_into_namespace(client: Client, prefixes: Sequence[str]) -> tuple[
         for name in blobs:
             await client.blobs.put(home + name, client.blobs.stream(name))
         moved = 0
+        async for batch in _a2a_tasks(client, prefixes):
+            moved += await _move(client, home, batch, blobs)
         for are_heads in False, True:  # a LangGraph thread appears with its head, so that is last
             for prefix in prefixes:
                 async for batch in _batches(client, prefix):
@@ -85,6 +89,19 @@ async def _batches(client: Client, prefix: str) -> AsyncIterator[list[KeyValue]]
                 size += len(one.value)
         if batch:
             yield batch
+
+
+async def _a2a_tasks(client: Client, prefixes: Sequence[str]) -> AsyncIterator[list[KeyValue]]:
+    """Yield the keys of each A2A task. They must move together, because the task's version is the
+    revision of all of them."""
+    starts = tuple(one.encode() for one in prefixes)
+    for prefix in prefixes:
+        async for batch in _batches(client, prefix):
+            for task in batch:
+                if found := _A2A_TASK(task.key):
+                    data = await client.kv.get_prefix(found[1] + b"data/" + found[2])
+                    event = await client.kv.get_prefix(found[1] + b"event/" + found[2])
+                    yield [one for one in (task, *data, *event) if one.key.startswith(starts)]
 
 
 async def _move(client: Client, home: str, batch: list[KeyValue], blobs: set[str]) -> int:

@@ -22,7 +22,10 @@ __all__ = ["Kv", "Watch"]
 
 class Kv:
     """Read and write key-value pairs. Reads are linearizable unless you pass `stale` (see `Stale`)
-    or etcd's `serializable` option."""
+    or etcd's `serializable` option.
+
+    In a named namespace, every key and range must be within `NAMESPACE/`. Any other raises
+    InvalidArgumentError."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Kv) -> None:
         self._loop = loop

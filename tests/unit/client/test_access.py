@@ -50,7 +50,7 @@ async def test_calls_that_travel_alone_show_the_token_too() -> None:
     async with fake_cluster(1, NodePort(authority()), {token}) as nodes:
         nodes[0].streams = False
         async with Client(nodes[0].address, token=token, namespace="team") as client:
-            await client.kv.put("a", b"1")
+            await client.kv.put("team/a", b"1")
         assert {call.get("coord-namespace") for call in nodes[0].metadata} == {"team"}
 
 

@@ -1,0 +1,187 @@
+"""Two tenants use every adapter with the same names and default settings, and a thread under the
+default prefix of 0.9.0 is kept or moved. `tests/security/test_tenants.py` has the clients."""
+
+import json
+import re
+from contextlib import nullcontext
+from random import Random
+
+import pytest
+
+from tests.support.extras import needs_extra
+
+needs_extra("openai-agents", "langgraph", "a2a", "mcp")
+
+import mcp
+from a2a import types
+from a2a.server.cluster import TaskVersion
+from a2a.server.context import ServerCallContext
+from langgraph.graph import START, MessagesState, StateGraph
+
+from agentnode import Agent, Context, Retry
+from coord.cli.exits import CommandError
+from coord.client import FailedPreconditionError
+from coord.integrations.a2a import CoordTaskStore
+from coord.integrations.langgraph import CoordSaver, CoordStore, run_graph
+from coord.integrations.mcp import create_server
+from coord.integrations.openai_agents import CoordSession
+from tests.support.strict import claiming_as_last_release
+from tests.support.tenants import store_everything, tenants
+
+pytestmark = pytest.mark.slow
+
+BUILDER = StateGraph(MessagesState).add_node("reply", lambda state: {}).add_edge(START, "reply")
+PADDING = Random(1).randbytes(140_000).hex()  # makes a blob
+
+
+async def saver(client, text, **options):
+    """Like the others, add a text to the thread "chat 1", and return all of its texts."""
+    graph = BUILDER.compile(checkpointer=CoordSaver(client, **options))
+    config = {"configurable": {"thread_id": "chat 1"}}
+    state = await graph.ainvoke({"messages": [("user", f"{text} {PADDING}")]}, config)
+    return [one.content.split()[0] for one in state["messages"]]
+
+
+async def store(client, text, **options):
+    memories = CoordStore(client, **options)
+    await memories.aput(("chat 1",), text, {"text": text})
+    return [one.value["text"] for one in await memories.asearch(("chat 1",))][::-1]
+
+
+async def session(client, text, **options):
+    history = CoordSession("chat 1", client, **options)
+    await history.add_items([{"content": f"{text} {PADDING}"}])
+    return [one["content"].split()[0] for one in await history.get_items()]
+
+
+async def a2a(client, text, **options):
+    tasks, context = (
+        CoordTaskStore(client, owner_resolver=lambda _: "ann", **options),
+        ServerCallContext(),
+    )
+    old = await tasks.get("chat 1", context)
+    task = types.Task(id="chat 1", context_id=f"{old.task.context_id if old else ''} {text}")
+    await tasks.save(
+        task, prev_version=old.version if old else TaskVersion.MISSING, context=context
+    )
+    (listed,) = (await tasks.list(types.ListTasksRequest(), context)).tasks
+    return listed.context_id.split()
+
+
+adapters = pytest.mark.parametrize("add", [saver, store, session, a2a])
+
+
+FORMER = {saver: "langgraph/", store: "langgraph/", session: "openai-agents/", a2a: "a2a/"}
+
+
+async def names_of(tenant):
+    """Return the names of all keys in the cluster, and of the tenant's blobs."""
+    keys = [one.key.decode() for one in await tenant.cluster.client.kv.get_prefix("")]
+    names = keys + [one.name for one in await tenant.client.blobs.list()]
+    return [one for one in names if not one.endswith("/swept")]
+
+
+@adapters
+@pytest.mark.parametrize("has_roles", [False, True])
+async def test_each_tenant_has_its_own_thread(add, has_roles):
+    async with tenants(has_roles=has_roles) as (acme, globex):
+        assert await add(acme.client, "a") == ["a"]
+        assert await add(globex.client, "b") == ["b"]
+        await globex.coord("erase --all --yes")
+        assert await add(acme.client, "c") == ["a", "c"]
+        assert all(one.startswith("acme/") for one in await names_of(acme))
+
+
+@adapters
+@pytest.mark.parametrize("remedy", ["keep", "move", "move all", "leave"])
+async def test_a_thread_under_the_former_default_never_looks_empty(add, remedy):
+    async with tenants() as (acme, _):
+        await add(acme.client, "a", prefix=FORMER[add])
+        with pytest.raises(FailedPreconditionError) as stop:
+            await add(acme.client, "b")
+        old, new = re.findall(r"prefix='(.*?)'", str(stop.value))
+        if remedy == "keep":
+            assert await add(acme.client, "b", prefix=old) == ["a", "b"]
+        elif remedy == "leave":
+            assert await add(acme.client, "b", prefix=new) == ["b"]
+        else:
+            advised = re.search(r"`coord (.*?)`", str(stop.value))[1]
+            await acme.coord(advised if remedy == "move" else f"kv move {old}")
+            assert await add(acme.client, "b") == ["a", "b"]
+            assert [one for one in await names_of(acme) if not one.startswith(new)] == []
+
+
+async def test_listings_and_erasure_do_not_miss_such_a_thread():
+    async with tenants() as (acme, _):
+        await saver(acme.client, "a", prefix="langgraph/")
+        checkpoints = CoordSaver(acme.client)
+        for call in anext(checkpoints.alist(None)), checkpoints.adelete_thread("chat 1"):
+            with pytest.raises(FailedPreconditionError, match="coord kv move"):
+                await call
+        erase = "erase --yes --thread 'langgraph:chat 1'"
+        with pytest.raises(CommandError, match="langgraph@langgraph/:chat 1"):
+            await acme.coord(erase)
+        await acme.coord("kv move langgraph/")
+        await acme.coord(erase)
+        assert await names_of(acme) == []
+
+
+async def test_a_move_overwrites_nothing():
+    async with tenants() as (acme, _):
+        await saver(acme.client, "new")
+        await saver(acme.client, "old", prefix="langgraph/")
+        before = await names_of(acme)
+        with pytest.raises(FailedPreconditionError, match="nothing was moved"):
+            await acme.coord("kv move langgraph/")
+        assert await names_of(acme) == before
+        assert await saver(acme.client, "next") == ["new", "next"]
+
+
+agent = Agent()
+GRAPH = BUILDER.compile(checkpointer=CoordSaver())
+
+
+@agent.task(retry=Retry(1))
+async def talk(ctx: Context, text: str, thread: str | None) -> list[str]:
+    state = await run_graph(ctx, GRAPH, {"messages": [("user", text)]}, thread_id=thread)
+    return [one["content"] if isinstance(one, dict) else one.content for one in state["messages"]]
+
+
+async def ask(tenant, text, thread="chat 1"):
+    payload = json.dumps({"text": text, "thread": thread}).encode()
+    run = await tenant.client.tasks.submit("default", payload, type="talk")
+    (task,) = await tenant.client.tasks.wait([run.task_id])
+    return json.loads(task.result) if task.result else task.last_error
+
+
+async def test_one_graph_serves_the_workers_of_both():
+    async with tenants(has_roles=True) as (acme, globex):
+        acme.work(agent), globex.work(agent)
+        assert [await ask(acme, "a"), await ask(globex, "b")] == [["a"], ["b"]]
+        assert [await ask(acme, "c"), await ask(acme, "d", None)] == [["a", "c"], ["d"]]
+
+
+@pytest.mark.parametrize("is_spared", [False, True])
+async def test_only_a_spared_run_continues_such_a_thread_where_it_is(is_spared):
+    async with tenants() as (acme, _):
+        await GRAPH.copy({"checkpointer": CoordSaver(acme.client, prefix="langgraph/")}).ainvoke(
+            {"messages": [("user", "a")]}, {"configurable": {"thread_id": "chat 1"}}
+        )
+        with claiming_as_last_release() if is_spared else nullcontext():
+            acme.work(agent)
+            answer = await ask(acme, "b")
+            assert answer == ["a", "b"] if is_spared else "coord kv move" in answer
+            await acme.coord("kv move --thread 'langgraph:chat 1'")
+            assert await ask(acme, "c") == (["a", "b", "c"] if is_spared else ["a", "c"])
+
+
+async def test_an_assistant_finds_only_its_tenants_work():
+    async with tenants() as (acme, globex):
+        theirs, own = await store_everything(acme), await store_everything(globex)
+        calls = [("overview", {}), ("search", {}), ("task_types", {})]
+        for name in theirs.task_id, own.task_id, "w":
+            calls += ("explain", {"id": name}), ("wait", {"id": name, "wait_ms": 0})
+        async with mcp.Client(create_server(globex.client)) as assistant:
+            shown = str([await assistant.call_tool(*one) for one in calls])
+        assert globex.secret in shown
+        assert acme.secret not in shown
