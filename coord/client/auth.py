@@ -96,6 +96,7 @@ class Auth:
         disabled: bool = False,
         only_new: bool = False,
         expected_revision: int | None = None,
+        force: bool = False,
         timeout_ms: Duration | None = None,
     ) -> User:
         """Create or update a user. `roles` replaces the user's roles, each written as `worker`,
@@ -105,6 +106,9 @@ class Auth:
         Raises FailedPreconditionError if `only_new` is set and the user exists, or if
         `expected_revision` differs from the user's `mod_revision`, which indicates a concurrent
         update. An `expected_revision` of 0 requires that the user does not exist.
+
+        The first role in a namespace gives it the keys that start with `NAMESPACE/`. If such keys
+        already exist, this raises FailedPreconditionError unless `force` is set.
         """
         bindings = [_as_binding(role) for role in name_list("roles", roles)]
         hashed = await _hash_of(password)
@@ -118,6 +122,7 @@ class Auth:
                 password_hash=hashed,
                 only_new=only_new,
                 expected_revision=expected_revision,
+                force=force,
             )
 
         return _user((await self._core.write(PUT_USER, build, timeout_ms)).user)

@@ -112,7 +112,7 @@ class User(_message.Message):
     def __init__(self, name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., disabled: _Optional[bool] = ..., has_password: _Optional[bool] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ...) -> None: ...
 
 class PutUserRequest(_message.Message):
-    __slots__ = ("header", "name", "bindings", "disabled", "password_hash", "only_new", "expected_revision")
+    __slots__ = ("header", "name", "bindings", "disabled", "password_hash", "only_new", "expected_revision", "force")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +120,7 @@ class PutUserRequest(_message.Message):
     PASSWORD_HASH_FIELD_NUMBER: _ClassVar[int]
     ONLY_NEW_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
     bindings: _containers.RepeatedCompositeFieldContainer[Binding]
@@ -127,7 +128,8 @@ class PutUserRequest(_message.Message):
     password_hash: str
     only_new: bool
     expected_revision: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., disabled: _Optional[bool] = ..., password_hash: _Optional[str] = ..., only_new: _Optional[bool] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+    force: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., disabled: _Optional[bool] = ..., password_hash: _Optional[str] = ..., only_new: _Optional[bool] = ..., expected_revision: _Optional[int] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class PutUserResponse(_message.Message):
     __slots__ = ("header", "user")

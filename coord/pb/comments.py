@@ -879,6 +879,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.PutScheduleResponse.outcome": "\"created\", \"updated\", \"unchanged\", or \"deferred\" until the declaring version is current.",
     "coord.v1.PutUserRequest.bindings": "Replaces all of the user's roles.",
     "coord.v1.PutUserRequest.expected_revision": "Reject the request unless this is the user's mod_revision; 0 = the user must not exist. Absent = no check.",
+    "coord.v1.PutUserRequest.force": "Confirms the first role in a namespace although keys already start with `NAMESPACE/`. The role covers these keys, and the built-in roles of the default namespace no longer do.",
     "coord.v1.PutUserRequest.only_new": "Reject the request if the user exists.",
     "coord.v1.PutUserRequest.password_hash": "Argon2id in PHC format. Absent = keep the current password; empty = remove it.",
     "coord.v1.QueueForWorker.takeable": "Ready tasks that this worker could claim now.",

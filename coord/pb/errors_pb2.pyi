@@ -99,6 +99,7 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_ROLE_IN_USE: _ClassVar[Reason]
     REASON_TOKEN_NOT_FOUND: _ClassVar[Reason]
     REASON_LAST_ADMIN: _ClassVar[Reason]
+    REASON_NAMESPACE_HAS_KEYS: _ClassVar[Reason]
     REASON_UNKNOWN_FORWARDER: _ClassVar[Reason]
     REASON_NO_AUTHORITY: _ClassVar[Reason]
     REASON_CHANGED_MEANWHILE: _ClassVar[Reason]
@@ -190,6 +191,7 @@ REASON_ROLE_NOT_FOUND: Reason
 REASON_ROLE_IN_USE: Reason
 REASON_TOKEN_NOT_FOUND: Reason
 REASON_LAST_ADMIN: Reason
+REASON_NAMESPACE_HAS_KEYS: Reason
 REASON_UNKNOWN_FORWARDER: Reason
 REASON_NO_AUTHORITY: Reason
 REASON_CHANGED_MEANWHILE: Reason

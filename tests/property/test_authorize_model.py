@@ -15,7 +15,7 @@ from coord.core.auth.grants import BUILT_IN
 from coord.core.auth.records import Binding, Rule
 from coord.core.auth.tokens import CreateToken, RevokeToken, TokenCreated
 from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
-from coord.core.base.access import INTERNAL, Need, Principal, Span, Thing, Verb
+from coord.core.base.access import INTERNAL, Covered, Need, Principal, Span, Thing, Verb
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Command, Reply, Request
@@ -29,7 +29,7 @@ NAMESPACES = ["", "a", "b"]
 ROLES = ["r1", "r2", "r3"]
 USERS = ["ann", "bob"]
 VERBS = [Verb.READ, Verb.READ, Verb.READ, Verb.WRITE]
-THINGS = [Thing.KEY, Thing.KEY, Thing.LOCK, Thing.LOCK, Thing.CLUSTER, Thing.SECURITY]
+THINGS = [Thing.KEY, Thing.KEY, Thing.LOCK, Thing.LOCK, Thing.CLUSTER, Thing.SECURITY, Covered.BLOB]
 GLOBAL = {Thing.CLUSTER, Thing.SECURITY}
 
 PAIRS = [(first, end) for first in NAMES for end in ENDS if end is None or first < end]
@@ -74,6 +74,7 @@ class Plain:
     roles: dict[str, tuple[Rule, ...]] = field(default_factory=lambda: dict(BUILT_IN))
     users: dict[str, PutUser] = field(default_factory=dict)
     tokens: dict[str, tuple[str, tuple[str, ...], int]] = field(default_factory=dict)
+    isolated: set[str] = field(default_factory=set)
 
     def note(self, command: Command, reply: Reply) -> None:
         if isinstance(reply, Rejected):
@@ -84,6 +85,7 @@ class Plain:
             del self.roles[command.name]
         elif isinstance(command, PutUser):
             self.users[command.name] = command
+            self.isolated |= {one.namespace for one in command.bindings} - {"", "*"}
         elif isinstance(command, DeleteUser):
             del self.users[command.name]
             self.tokens = {k: one for k, one in self.tokens.items() if one[0] != command.name}
@@ -94,7 +96,7 @@ class Plain:
             self.tokens[reply.token_id] = made
 
     def answer(
-        self, principal: Principal, verb: Verb, thing: Thing, namespace: str, span: Span
+        self, principal: Principal, verb: Verb, thing: Thing | Covered, namespace: str, span: Span
     ) -> Reason | None:
         name, narrow = principal.name, ()
         if principal.kind == "token":
@@ -118,9 +120,20 @@ class Plain:
         } | {n.encode() + b"0" for n in NAMESPACES[1:]}
 
     def _may(
-        self, user: PutUser, narrow: tuple[str, ...], verb: Verb, thing: Thing, at: str, name: bytes
+        self,
+        user: PutUser,
+        narrow: tuple[str, ...],
+        verb: Verb,
+        thing: Thing | Covered,
+        at: str,
+        name: bytes,
     ) -> bool:
+        is_isolated = name.startswith(tuple(f"{one}/".encode() for one in self.isolated))
+        if thing is Covered.BLOB:
+            thing, is_isolated = Thing.KEY, is_isolated or at in self.isolated
         for role, namespace in user.bindings:
+            if thing is Thing.KEY and is_isolated and role in BUILT_IN and not namespace:
+                continue
             inner = self._name_in(namespace, verb, thing, at, name)
             if inner is None or not self._allows([role], verb, thing, inner):
                 continue
@@ -206,7 +219,7 @@ def _compare(
     plain: Plain,
     tokens: list[str],
     verb: Verb,
-    thing: Thing,
+    thing: Thing | Covered,
     namespace: str,
     span: Span,
 ) -> None:

@@ -915,8 +915,11 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             password_hash="$argon2id$x",
             only_new=True,
             expected_revision=7,
+            force=True,
         ),
-        PutUser("ann", (Binding("reader", "*"), Binding("r", "")), True, "$argon2id$x", True, 7),
+        PutUser(
+            "ann", (Binding("reader", "*"), Binding("r", "")), True, "$argon2id$x", True, 7, True
+        ),
     ),
     K.DELETE_USER: (auth_pb2.DeleteUserRequest(header=HEADER, name="ann"), DeleteUser("ann")),
     K.PUT_ROLE: (

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -12,7 +14,8 @@ from coord.cli.auth.identity import bindings_json
 from coord.cli.auth.passwords import ask_password
 from coord.cli.output import Column
 from coord.cli.remote import Remote, Revision, group, remote
-from coord.client import Binding, Client, User
+from coord.cli.tasks.bulk_actions import confirm
+from coord.client import Binding, Client, FailedPreconditionError, User
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import whole
 
@@ -31,17 +34,26 @@ Roles = Annotated[
 WithPassword = Annotated[
     bool, typer.Option("--password", help="Prompt for a password, or read it from standard input.")
 ]
+Yes = Annotated[
+    bool,
+    typer.Option(
+        "--yes",
+        "-y",
+        help="Do not ask before a namespace's first role takes over existing keys with its prefix.",
+    ),
+]
 
 
 @remote(app, "create")
 async def create(
-    cli: Remote, name: Name, role: Roles = None, password: WithPassword = False
+    cli: Remote, name: Name, role: Roles = None, password: WithPassword = False, yes: Yes = False
 ) -> None:
     """Create a user, who can log in with a password or use tokens from `coord token create`."""
     roles = [Binding.parse(one) for one in role or ()]
     secret = ask_password(f"Password for {name}: ", twice=True) if password else None
     async with cli.client() as client:
-        _show(cli, await client.auth.put_user(name, roles, password=secret, only_new=True))
+        put = partial(client.auth.put_user, name, roles, password=secret, only_new=True)
+        _show(cli, await _confirmed(cli, put, yes))
 
 
 @remote(app, "set")
@@ -55,6 +67,7 @@ async def set_user(
         bool, typer.Option("--no-password", help="Remove the password. Tokens keep working.")
     ] = False,
     revision: Revision = None,
+    yes: Yes = False,
 ) -> None:
     """Update a user. Roles given here replace the current ones.
 
@@ -73,7 +86,8 @@ async def set_user(
         changed = role or no_roles
         roles = [Binding.parse(one) for one in role or ()] if changed else before.bindings
         user = replace(before, bindings=tuple(roles))
-        _show(cli, await _put(client, user, password=secret, revision=revision))
+        put = partial(_put, client, user, password=secret, revision=revision)
+        _show(cli, await _confirmed(cli, put, yes))
 
 
 @remote(app, "get")
@@ -133,8 +147,29 @@ async def _set_disabled(cli: Remote, name: str, disabled: bool) -> None:
         _show(cli, await _put(client, replace(before, disabled=disabled)))
 
 
+async def _confirmed(cli: Remote, put: Callable[..., Awaitable[User]], yes: bool) -> User:
+    """Store a user, and ask first if one of the namespaces would take over existing keys."""
+    try:
+        return await put(force=yes)
+    except FailedPreconditionError as error:
+        if error.reason != "NAMESPACE_HAS_KEYS":
+            raise
+        prefix = error.metadata["namespace"] + "/"
+    confirm(
+        cli,
+        f"Keys that start with {prefix!r} already exist. Give each new namespace the keys with its "
+        "prefix, and take them from the built-in roles of the default namespace",
+    )
+    return await put(force=True)
+
+
 async def _put(
-    client: Client, user: User, *, password: str | None = None, revision: int | None = None
+    client: Client,
+    user: User,
+    *,
+    password: str | None = None,
+    revision: int | None = None,
+    force: bool = False,
 ) -> User:
     """Store a changed user, unless somebody else has changed it since it was read, or since the
     given revision."""
@@ -144,6 +179,7 @@ async def _put(
         password=password,
         disabled=user.disabled,
         expected_revision=user.mod_revision if revision is None else revision,
+        force=force,
     )
 
 

@@ -26,7 +26,7 @@ from coord.cli.exits import REFUSED
 from coord.cli.output import Output
 from coord.cli.remote import Remote, remote
 from coord.client import Client
-from coord.client.auth_types import TokenInfo
+from coord.client.auth_types import TokenInfo, User
 from coord.client.diagnosis.split_brain import compare_histories
 from coord.client.diagnosis.unserved import unserved_runs
 from coord.client.owned.unowned import unowned_data
@@ -45,7 +45,7 @@ T = TypeVar("T")
 _NODE_TIMEOUT_MS: Final = 3_000  # a member's address may be unreachable from this machine
 
 # These checks never fail --strict, on which deploys rely, because the cluster itself is healthy.
-_NOT_FAULTS: Final = ("objects", "runs", "undeclared", "budgets")
+_NOT_FAULTS: Final = ("objects", "runs", "undeclared", "budgets", "roles")
 _MAX_TOPICS: Final = 10_000
 
 _NO_LEADER: Final = Missing("the cluster has no leader", "Run this again once it has one.")
@@ -65,7 +65,7 @@ async def doctor(
             "--strict",
             help="Also exit with 1 on warnings and skipped checks. The checks of tokens and of "
             "split brain are exempt if you lack permission to run them. The checks of object "
-            "counts, of soft budgets and of dead or parked runs are always exempt.",
+            "counts, of roles, of soft budgets and of dead or parked runs are always exempt.",
         ),
     ] = False,
 ) -> None:
@@ -122,10 +122,16 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
             _or_missing(client.queues.list()),
             _or_missing(client.cluster.namespace_quota(credentials.namespace)),
         )
-        evidence.unowned, evidence.tokens, evidence.schedules = await asyncio.gather(
+        evidence.unowned, users, evidence.schedules = await asyncio.gather(
             _or_missing(unowned_data(client)),
-            _or_missing(_tokens_of_enabled_users(client), _NOT_ADMIN),
+            _or_missing(client.auth.list_users(), _NOT_ADMIN),
             _or_missing(client.schedules.list(limit=MAX_SCHEDULES)),
+        )
+        evidence.users = users
+        evidence.tokens = (
+            users
+            if isinstance(users, Missing)
+            else await _or_missing(_tokens_of_enabled(client, users), _NOT_ADMIN)
         )
         evidence.stalled = await _or_missing(
             runs_with_stalled_cleanups(client, STALLED_CLEANUP_MS, MAX_STALLED)
@@ -145,8 +151,8 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
     return evidence
 
 
-async def _tokens_of_enabled_users(client: Client) -> list[TokenInfo]:
-    enabled = {one.name for one in await client.auth.list_users() if not one.disabled}
+async def _tokens_of_enabled(client: Client, users: list[User]) -> list[TokenInfo]:
+    enabled = {one.name for one in users if not one.disabled}
     return [one for one in await client.auth.list_tokens() if one.user in enabled]
 
 

@@ -12,9 +12,10 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from coord.cli.cluster.doctor_backup_settings import differences
+from coord.cli.cluster.doctor_isolation import losing_access
 from coord.cli.cluster.lowest_level import level_problem
 from coord.cli.output import byte_count, duration
-from coord.client.auth_types import TokenInfo
+from coord.client.auth_types import TokenInfo, User
 from coord.client.cluster_types import (
     ClusterStatus,
     FeatureLevel,
@@ -34,7 +35,7 @@ from coord.common.advice import cited
 from coord.common.cron import CronError, calendar_of
 from coord.common.durations import period_text
 from coord.common.terminal.text import counted
-from coord.core.base.levels import CHECKED_BUDGETS_LEVEL, LOWEST_LEVEL
+from coord.core.base.levels import CHECKED_BUDGETS_LEVEL, ISOLATION_LEVEL, LOWEST_LEVEL
 
 DAY_MS: Final = 86_400_000
 MIB: Final = 1024 * 1024
@@ -127,6 +128,7 @@ class Evidence:
     namespace: NamespaceQuota | Missing = _NOT_ASKED
     counts: Sequence[ObjectCount] | Missing = ()
     unowned: Sequence[tuple[str, str]] | Missing = ()  # each with a remedy
+    users: Sequence[User] | Missing = ()
     tokens: Sequence[TokenInfo] | Missing = ()  # of enabled users, oldest first
     schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
     limits: Sequence[LimitInfo] | Missing = ()
@@ -579,6 +581,25 @@ def _tokens(evidence: Evidence) -> Iterator[Result]:
     yield Result(Status.OK, "no long-lived token is about to expire without a replacement")
 
 
+def _roles(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(evidence.level, Missing) or evidence.level.level >= ISOLATION_LEVEL:
+        return
+    if isinstance(evidence.users, Missing):
+        yield _skipped("roles", evidence.users)
+        return
+    for user, namespaces in losing_access(evidence.users):
+        named = ", ".join(map(repr, namespaces[:_MAX_SHOWN]))
+        more = len(namespaces) - _MAX_SHOWN
+        yield Result(
+            Status.WARNING,
+            f"from feature level {ISOLATION_LEVEL}, the built-in roles of user {user!r} in the "
+            f"default namespace no longer cover the keys and blobs of {named}"
+            + (f" and {counted(more, 'other namespace')}" if more > 0 else ""),
+            "If the user needs them, or lists all keys, add a role in those namespaces or in all "
+            f"with {cited('coord user set', user)} before you raise the level.",
+        )
+
+
 def _token_end_ms(token: TokenInfo) -> float:
     return token.expires_unix_ms or math.inf
 
@@ -927,6 +948,7 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "versions": _versions,
     "certificates": _certificates,
     "tokens": _tokens,
+    "roles": _roles,
     "quotas": _quotas,
     "objects": _objects,
     "backups": _backups,

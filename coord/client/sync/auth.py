@@ -55,6 +55,7 @@ class Auth:
         disabled: bool = False,
         only_new: bool = False,
         expected_revision: int | None = None,
+        force: bool = False,
         timeout_ms: Duration | None = None,
     ) -> User:
         """Create or update a user. `roles` replaces the user's roles, each written as `worker`,
@@ -63,7 +64,10 @@ class Auth:
 
         Raises FailedPreconditionError if `only_new` is set and the user exists, or if
         `expected_revision` differs from the user's `mod_revision`, which indicates a concurrent
-        update. An `expected_revision` of 0 requires that the user does not exist."""
+        update. An `expected_revision` of 0 requires that the user does not exist.
+
+        The first role in a namespace gives it the keys that start with `NAMESPACE/`. If such keys
+        already exist, this raises FailedPreconditionError unless `force` is set."""
         return self._loop.run(
             self._inner.put_user(
                 name,
@@ -72,6 +76,7 @@ class Auth:
                 disabled=disabled,
                 only_new=only_new,
                 expected_revision=expected_revision,
+                force=force,
                 timeout_ms=timeout_ms,
             )
         )

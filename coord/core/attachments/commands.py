@@ -11,7 +11,7 @@ from coord.common.pointers import CHUNK_BYTES, MAX_BLOB_BYTES, MAX_VALUE_BYTES, 
 from coord.common.records import NamedTuple, dataclass
 from coord.core.attachments.linking import LINK, BlobsLinked
 from coord.core.attachments.state import BlobTables, check, make_tables, rebuild, tables_size
-from coord.core.base.access import Access, Need, Span, Thing, Verb, only
+from coord.core.base.access import Access, Covered, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_bytes, invalid, too_large, validate_name
 from coord.core.base.context import Caller, Context
 from coord.core.base.levels import BLOB_ROLES_LEVEL, ISOLATED_DELETE_LEVEL
@@ -222,7 +222,7 @@ WRITE: Final = CommandSpec(
     access=Access(
         "coord.v1.Blobs/Write",
         (
-            Need(Verb.WRITE, Thing.KEY, _key_written),
+            Need(Verb.WRITE, Covered.BLOB, _key_written),
             Need(Verb.SUBMIT, Thing.QUEUE, _queue),
             Need(Verb.START, Thing.WORKFLOW, _definition),
             Need(Verb.SUBMIT, Thing.TOPIC, owning_topic),
@@ -335,7 +335,7 @@ DELETE: Final = CommandSpec(
     access=Access(
         "coord.v1.Blobs/Delete",
         (
-            Need(Verb.WRITE, Thing.KEY, owning_key),
+            Need(Verb.WRITE, Covered.BLOB, owning_key),
             Need(Verb.MANAGE, Thing.QUEUE, owning_queue),
             Need(Verb.MANAGE, Thing.WORKFLOW, owning_workflow),
         ),

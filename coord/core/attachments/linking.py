@@ -11,7 +11,7 @@ from typing import Final
 
 from coord.common.records import NamedTuple, dataclass
 from coord.core.attachments.state import BlobTables
-from coord.core.base.access import Access, Need, Span, Thing, Verb, beginning_with
+from coord.core.base.access import Access, Covered, Need, Span, Thing, Verb, beginning_with
 from coord.core.base.bounds import invalid, too_large, too_many, validate_name
 from coord.core.base.context import Caller, Context
 from coord.core.base.limits import LIMITS
@@ -272,8 +272,8 @@ LINK: Final = CommandSpec(
         "coord.v1.Blobs/Link",
         (
             *HOLDS,
-            Need(Verb.READ, Thing.KEY, _keys_read),
-            Need(Verb.WRITE, Thing.KEY, _keys_written),
+            Need(Verb.READ, Covered.BLOB, _keys_read),
+            Need(Verb.WRITE, Covered.BLOB, _keys_written),
         ),
         task_id_in,
         rule=_may_use_namespace,

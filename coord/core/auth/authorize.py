@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from coord.core.auth.audit import append, append_or_count, text_of_principal
+from coord.core.auth.errors import isolated
 from coord.core.auth.grants import (
     BUILT_IN_ALLOWED,
     USES_LIMITS,
@@ -25,6 +26,7 @@ from coord.core.auth.intervals import EVERYTHING
 from coord.core.auth.records import ALL_NAMESPACES, AuditNote, Token, TokenKind, User, serial_in
 from coord.core.auth.state import DONE, AuthTables, auth_tables
 from coord.core.base.access import (
+    ALL_NAMES,
     ANONYMOUS,
     INTERNAL,
     NODE,
@@ -32,14 +34,17 @@ from coord.core.base.access import (
     TOKEN,
     USER,
     Access,
+    Covered,
     Needs,
     Principal,
+    Span,
     Thing,
     Verb,
     by_password,
     verb_at,
 )
 from coord.core.base.levels import RIGHTS_LEVEL
+from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Reason, Rejected, denied, session_not_found, unauthenticated
 from coord.core.batch import Command, Reply, Request
 from coord.core.registry import Registry
@@ -99,11 +104,28 @@ def _check_needs(
         if names is not None and names.is_all:
             continue
         if spans is None:
-            return denied(grants.user, verb, thing, namespace)
+            return _denial(state, grants, namespace, (verb, thing), ALL_NAMES)
         for span in spans(state, namespace, subject):
             if names is None or not names.covers(span):
-                return denied(grants.user, verb_at(state.level, verb), thing, namespace)
+                return _denial(state, grants, namespace, (verb_at(state.level, verb), thing), span)
     return None
+
+
+def _denial(
+    state: State, grants: Grants, namespace: str, act: tuple[Verb, Thing | Covered], span: Span
+) -> Rejected:
+    """Return the refusal of an act. It names the isolated namespace that is the cause, if any."""
+    verb, thing = act
+    refused = denied(grants.user, verb, thing if isinstance(thing, Thing) else Thing.KEY, namespace)
+    if thing not in (Thing.KEY, Covered.BLOB) or not any(
+        bound == DEFAULT_NAMESPACE and (verb, Thing.KEY) in BUILT_IN_ALLOWED.get(role, ())
+        for role, bound in grants.bindings
+    ):
+        return refused
+    isolation = auth_tables(state).isolation()
+    is_inside = thing is Covered.BLOB and namespace in isolation.namespaces
+    owner = namespace if is_inside else isolation.owner_in(span)
+    return isolated(refused, owner) if owner else refused
 
 
 def _is_held(state: State, serial: int, fencing_token: int) -> bool:
@@ -157,15 +179,21 @@ def _allowance_of(tables: AuthTables, user: User, narrow: tuple[str, ...]) -> Al
     known = tables.allowances.get(key)
     if known is not None:
         return known
-    parts = [(namespace, _allowed_by(tables, role)) for role, namespace in user.bindings]
+    by_role = {role: _allowed_by(tables, role) for role, _ in user.bindings}
     limits = EVERYTHING
     if narrow:
         allowed = {USES_LIMITS: EVERYTHING, **union([_allowed_by(tables, role) for role in narrow])}
         limits = allowed[USES_LIMITS]
-        parts = [(namespace, common(part, allowed)) for namespace, part in parts]
+        by_role = {role: common(part, allowed) for role, part in by_role.items()}
+    parts, built_in = [], []
+    for role, namespace in user.bindings:
+        if namespace == DEFAULT_NAMESPACE and role in BUILT_IN_ALLOWED:
+            built_in.append(by_role[role])
+        else:
+            parts.append((namespace, by_role[role]))
     if len(tables.allowances) >= _MAX_COMPILED:
         tables.allowances.clear()
-    made = tables.allowances[key] = Allowance(parts, limits)
+    made = tables.allowances[key] = Allowance(parts, limits, built_in, tables.isolation())
     return made
 
 

@@ -25,6 +25,7 @@ from coord.core.auth.tokens import (
     look_at_lease,
 )
 from coord.core.base.context import Context
+from coord.core.base.levels import ISOLATION_LEVEL
 from coord.core.base.replies import ReplyKind
 from coord.core.domain import Domain
 
@@ -40,11 +41,18 @@ def _rebuild(ctx: Context, tables: AuthTables) -> None:
     arm_audit(ctx, tables)
 
 
+def _level_raised(ctx: Context, tables: AuthTables, before: int) -> None:
+    if before < ISOLATION_LEVEL <= ctx.level:
+        for namespace in sorted(tables.users_by_namespace):
+            tables.isolate(namespace)
+
+
 AUTH: Final = Domain(
     "auth",
     tables=make_tables,
     commands=(*users.COMMANDS, *tokens.COMMANDS, RECORD_AUDIT),
     rebuild=_rebuild,
+    level_raised=_level_raised,
     check=check,
     size=tables_size,
     sentences=SENTENCES,

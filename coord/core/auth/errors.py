@@ -10,6 +10,8 @@ from coord.core.base.authors import TASK_TOKEN
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
 
+_ISOLATED: Final = "isolated_namespace"
+
 
 def user_not_found(name: str) -> Rejected:
     return refuse(Reason.USER_NOT_FOUND, ("user", name))
@@ -55,6 +57,15 @@ def join_refused(why: str, node_id: str) -> Rejected:
 
 def last_admin(user: str) -> Rejected:
     return refuse(Reason.LAST_ADMIN, ("user", user))
+
+
+def namespace_has_keys(namespace: str) -> Rejected:
+    return refuse(Reason.NAMESPACE_HAS_KEYS, ("namespace", namespace))
+
+
+def isolated(denial: Rejected, owner: str) -> Rejected:
+    """Add to a denial that the keys or blobs belong to the isolated namespace `owner`."""
+    return refuse(denial.reason, *sorted([*denial.metadata, ("of", _ISOLATED), ("owner", owner)]))
 
 
 def _unauthenticated(values: Values) -> str:
@@ -123,6 +134,25 @@ def _permission_denied(values: Values) -> str:
             f"with --namespace or COORD_NAMESPACE; otherwise {ask}"
         )
     return f"{what}: {ask}"
+
+
+def _isolated(values: Values) -> str:
+    owner = values["owner"]
+    return (
+        f"user {values['user']!a} may not {values['verb']} the blobs of namespace {owner!a} or "
+        f"keys that start with {owner + '/'!a}, because a built-in role in the default namespace "
+        "does not cover them: request only other keys, or ask an administrator for a role in that "
+        "namespace or in all"
+    )
+
+
+def _namespace_has_keys(values: Values) -> str:
+    namespace = values["namespace"]
+    return (
+        f"keys that start with {namespace + '/'!a} already exist. The first role in namespace "
+        f"{namespace!a} gives them to that namespace, and takes them from the built-in roles of "
+        "the default namespace: choose another name, or confirm with --yes or `force`"
+    )
 
 
 def _task_token(values: Values) -> str:
@@ -198,6 +228,8 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     (Reason.PERMISSION_DENIED, TASK_TOKEN): _task_token,
     (Reason.PERMISSION_DENIED, "foreign_lease"): _foreign_lease,
     (Reason.PERMISSION_DENIED, "foreign_namespace"): _foreign_namespace,
+    (Reason.PERMISSION_DENIED, _ISOLATED): _isolated,
+    Reason.NAMESPACE_HAS_KEYS: _namespace_has_keys,
     Reason.USER_NOT_FOUND: _user_not_found,
     Reason.USER_EXISTS: _user_exists,
     Reason.ROLE_NOT_FOUND: _role_not_found,

@@ -10,8 +10,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from coord.core.auth.intervals import EVERYTHING, Intervals
+from coord.core.auth.isolation import NO_ISOLATION, Isolation
 from coord.core.auth.records import ALL_NAMESPACES, Rule, Token, User
-from coord.core.base.access import ALL_NAMES, FIRST_VERBS, Need, Span, Thing, Verb, only
+from coord.core.base.access import ALL_NAMES, FIRST_VERBS, Covered, Need, Span, Thing, Verb, only
 from coord.core.base.context import Context
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 
@@ -91,7 +92,7 @@ def common(one: Allowed, other: Allowed) -> Allowed:
 
 
 def _together(names: list[Intervals]) -> Intervals:
-    if len(names) == 1:
+    if len(names) == 1 or all(one is names[0] for one in names):
         return names[0]
     if any(one.is_all for one in names):
         return EVERYTHING
@@ -110,20 +111,38 @@ _IN_NO_NAMESPACE: Final = frozenset(
 class Allowance:
     """What roles allow together, by namespace. Callers with equal roles share it."""
 
-    __slots__ = ("_by_namespace", "_elsewhere", "_everywhere", "_limits", "_parts", "writable")
+    __slots__ = (
+        "_by_namespace",
+        "_elsewhere",
+        "_everywhere",
+        "_in_isolated",
+        "_isolated",
+        "_parts",
+        "writable",
+    )
 
     def __init__(
-        self, parts: Sequence[tuple[str, Allowed]], limits: Intervals = EVERYTHING
+        self,
+        parts: Sequence[tuple[str, Allowed]],
+        limits: Intervals = EVERYTHING,
+        built_in: Sequence[Allowed] = (),
+        isolation: Isolation = NO_ISOLATION,
     ) -> None:
         """`parts`: what is allowed in a namespace, or in `ALL_NAMESPACES`. `limits`: those that may
-        be used where no part mentions any."""
-        self._limits: Allowed = {USES_LIMITS: limits}
+        be used where no part mentions any. `built_in`: further parts, from built-in roles in the
+        default namespace, which do not reach what `isolation` protects."""
         everywhere = [
             allowed if namespace == ALL_NAMESPACES else _beyond(namespace, allowed)
             for namespace, allowed in parts
         ]
+        own_blobs = _on_blobs(union(everywhere))
+        built_in = [_on_keys_among(isolation.other_keys, allowed) for allowed in built_in]
+        everywhere += [_beyond(DEFAULT_NAMESPACE, allowed) for allowed in built_in]
+        parts = [*parts, *[(DEFAULT_NAMESPACE, allowed) for allowed in built_in]]
         self._everywhere = union(everywhere)
-        self._elsewhere: Allowed = {**self._limits, **self._everywhere}
+        self._isolated = isolation.namespaces
+        self._in_isolated: Allowed = {USES_LIMITS: limits, **self._everywhere, **own_blobs}
+        self._elsewhere: Allowed = {**self._in_isolated, **_on_blobs(self._everywhere)}
         self._parts: dict[str, list[Allowed]] = {}
         for namespace, allowed in parts:
             if namespace != ALL_NAMESPACES:
@@ -135,11 +154,12 @@ class Allowance:
 
     def within(self, namespace: str) -> Allowed:
         """Return what is allowed in a namespace."""
+        shared = self._in_isolated if namespace in self._isolated else self._elsewhere
         if namespace not in self._parts:
-            return self._elsewhere
+            return shared
         known = self._by_namespace.get(namespace)
         if known is None:
-            known = {**self._limits, **union([self._everywhere, *self._parts[namespace]])}
+            known = {**shared, **union([self._everywhere, *self._parts[namespace]])}
             self._by_namespace[namespace] = known
         return known
 
@@ -216,6 +236,23 @@ class Grants:
 def _within(allowed: Allowed) -> Allowed:
     """Return the part of a role that stays within the namespace in which a user has it."""
     return {act: names for act, names in allowed.items() if act[1] not in _IN_NO_NAMESPACE}
+
+
+def _on_keys_among(keys: Intervals, allowed: Allowed) -> Allowed:
+    """Return a role without its rights on other keys."""
+    return {
+        act: names.common(keys) if act[1] == Thing.KEY.value else names
+        for act, names in allowed.items()
+    }
+
+
+def _on_blobs(allowed: Allowed) -> Allowed:
+    """Return the rights on named blobs that follow from those on keys."""
+    return {
+        (verb, Covered.BLOB.value): names
+        for (verb, thing), names in allowed.items()
+        if thing == Thing.KEY.value
+    }
 
 
 def _beyond(namespace: str, allowed: Allowed) -> Allowed:

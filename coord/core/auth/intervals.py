@@ -31,6 +31,19 @@ class Intervals:
         last = self.spans[at - 1].end
         return last is None or (end is not None and end <= last)
 
+    def first_missing(self, span: Span) -> bytes | None:
+        """Return the first name of an interval that is not in the set, or None."""
+        if self.covers(span):
+            return None
+        at = bisect_right(self._firsts, span.first)
+        return max(span.first, self.spans[at - 1].end or b"") if at else span.first
+
+    def complement(self) -> Intervals:
+        """Return the names that are not in the set."""
+        firsts = [b"", *[span.end for span in self.spans]]
+        gaps = zip(firsts, [*self._firsts, None], strict=True)
+        return Intervals([Span(first, end) for first, end in gaps if first is not None])
+
     def common(self, other: Intervals) -> Intervals:
         """Return the names that are in both sets."""
         if self.is_all:

@@ -15,6 +15,7 @@ from coord.core.auth.state import (
     is_way_in,
 )
 from coord.core.base.invariants import invariant
+from coord.core.base.levels import ISOLATION_LEVEL
 from coord.core.state import State
 
 
@@ -24,14 +25,17 @@ def check(state: State) -> None:
     _check_chain(tables)
     _check_derived(tables)
     _check_timers(state, tables)
+    if state.level >= ISOLATION_LEVEL:
+        exposed = [one for one in tables.users_by_namespace if one not in tables.isolated]
+        invariant(not exposed, "a namespace with users is isolated", exposed)
     if tables.guarded:
         able = any(is_way_in(tables, user) for user in tables.users.values())
         invariant(able, "somebody can administer the cluster")
 
 
 def _check_derived(tables: AuthTables) -> None:
-    fresh = AuthTables(tables.settings, tables.tasks)
-    for name in ("users", "roles", "tokens", "revocations", "audit"):
+    fresh = AuthTables(tables.settings, tables.tasks, tables.kv)
+    for name in ("users", "roles", "tokens", "revocations", "isolated", "audit"):
         setattr(fresh, name, getattr(tables, name))
     fresh.rebuild()
     for name in (
@@ -41,6 +45,7 @@ def _check_derived(tables: AuthTables) -> None:
         "tokens_by_user",
         "lasting_tokens",
         "users_by_role",
+        "users_by_namespace",
         "admins",
         "refusals",
         "records_by_user",

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from coord.core.auth.errors import last_admin
 from coord.core.auth.grants import ADMIN, Allowance, Allowed, Grants
+from coord.core.auth.isolation import Isolation, isolation_of, keys_of, namespaces_in
 from coord.core.auth.records import (
     ALL_NAMESPACES,
     AuditRecord,
@@ -37,8 +38,9 @@ from coord.core.base.access import TOKEN, Principal
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected
 from coord.core.base.sizes import ITEM_BYTES
-from coord.core.base.table import Table
+from coord.core.base.table import GivenRow, Row, Table
 from coord.core.cluster.state import is_guarded
+from coord.core.kv.store import KvStore
 from coord.core.tasks.tables import TaskTables
 
 TOKEN_TIMER: Final = 7  # Unix time; ident: serial of a token that expires
@@ -60,12 +62,15 @@ class AuthTables:
     they keep the derived data right."""
 
     __slots__ = (
+        "_isolation",
         "admins",
         "allowances",
         "allowed_by_role",
         "audit",
         "grants",
         "guarded",
+        "isolated",
+        "kv",
         "lasting_tokens",
         "records_by_user",
         "refusals",
@@ -78,18 +83,23 @@ class AuthTables:
         "tokens_by_hash",
         "tokens_by_user",
         "users",
+        "users_by_namespace",
         "users_by_role",
     )
 
-    def __init__(self, settings: Table[str, int], tasks: TaskTables) -> None:
+    def __init__(self, settings: Table[str, int], tasks: TaskTables, kv: KvStore) -> None:
         self.settings = settings
         self.tasks = tasks
+        self.kv = kv
         self.users: Table[str, User] = Table("users", encode_user, decode_user, place=400)
         self.roles: Table[str, Role] = Table("roles", encode_role, decode_role, place=410)
         self.tokens: Table[int, Token] = Table("tokens", encode_token, decode_token, place=420)
         # Until when (Unix time) something is refused; 0: always.
         self.revocations: Table[RevocationKey, int] = Table(
             "revocations", encode_revocation, decode_revocation, place=430
+        )
+        self.isolated: Table[str, bool] = Table(
+            "isolated_namespaces", _encode_isolated, _decode_isolated, place=435
         )
         self.audit: Table[int, AuditRecord] = Table("audit", encode_audit, decode_audit, place=440)
         # ---- derived
@@ -101,6 +111,7 @@ class AuthTables:
         # How many tokens a user has that never expire and allow all that the user may do.
         self.lasting_tokens: dict[str, int] = {}
         self.users_by_role: dict[str, dict[str, None]] = {}  # none is empty
+        self.users_by_namespace: dict[str, int] = {}  # with a role in a named one; never 0
         self.admins: set[str] = set()  # users with the role admin in all namespaces
         # (number, time) of the last refusals in the audit log.
         self.refusals: deque[tuple[int, int]] = deque(maxlen=MAX_REFUSALS)
@@ -110,10 +121,11 @@ class AuthTables:
         self.grants: dict[Principal, Grants] = {}
         self.allowances: dict[tuple[str, tuple[str, ...]], Allowance] = {}
         self.allowed_by_role: dict[str, Allowed] = {}
+        self._isolation: Isolation | None = None
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return [self.users, self.roles, self.tokens, self.revocations, self.audit]
+        return [self.users, self.roles, self.tokens, self.revocations, self.isolated, self.audit]
 
     def rebuild(self) -> None:
         """Derive everything from the rows."""
@@ -126,6 +138,7 @@ class AuthTables:
             self._index_audit(record)
         self.size += sum([_role_size(role) for role in self.roles.values()])
         self.size += len(self.revocations) * _REVOCATION_BYTES
+        self.size += len(self.isolated) * _ISOLATED_BYTES
 
     def put_user(self, user: User) -> None:
         """Insert a user, or replace the record of one."""
@@ -148,6 +161,8 @@ class AuthTables:
         self.size += _user_size(user)
         for role, _ in user.bindings:
             self.users_by_role.setdefault(role, {})[user.name] = None
+        for namespace in namespaces_in(user.bindings):
+            self.users_by_namespace[namespace] = self.users_by_namespace.get(namespace, 0) + 1
         if _ADMINISTERS in user.bindings:
             self.admins.add(user.name)
 
@@ -158,7 +173,37 @@ class AuthTables:
             del users[user.name]
             if not users:
                 del self.users_by_role[role]
+        for namespace in namespaces_in(user.bindings):
+            self.users_by_namespace[namespace] -= 1
+            if not self.users_by_namespace[namespace]:
+                del self.users_by_namespace[namespace]
         self.admins.discard(user.name)
+
+    def isolation(self) -> Isolation:
+        """Return what the built-in roles of the default namespace do not reach."""
+        if self._isolation is None:
+            self._isolation = isolation_of(self.isolated)
+        return self._isolation
+
+    def has_keys(self, namespace: str) -> bool:
+        """Return whether any key has the prefix of a namespace."""
+        return next(self.kv.live.keys_between(*keys_of(namespace)), None) is not None
+
+    def isolate(self, namespace: str) -> None:
+        """Isolate a namespace, unless it already is."""
+        if namespace not in self.isolated:
+            self.isolated.insert(namespace, True)
+            self.size += _ISOLATED_BYTES
+            self._isolation = None
+            self._forget_compiled()
+
+    def end_isolation(self, namespace: str) -> None:
+        """End the isolation of an erased namespace, unless a user still has a role in it."""
+        if namespace in self.isolated and namespace not in self.users_by_namespace:
+            self.isolated.remove(namespace)
+            self.size -= _ISOLATED_BYTES
+            self._isolation = None
+            self._forget_compiled()
 
     def put_role(self, role: Role) -> None:
         """Insert a role, or replace the record of one."""
@@ -278,9 +323,9 @@ def tables_size(tables: AuthTables) -> int:
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> AuthTables:
-    """Return empty tables. They read the settings of the cluster, and tasks, with whose leases some
-    tokens end."""
-    return AuthTables(parts["cluster"], parts["tasks"])
+    """Return empty tables. They read the settings of the cluster, tasks, with whose leases some
+    tokens end, and keys."""
+    return AuthTables(parts["cluster"], parts["tasks"], parts["kv"])
 
 
 def auth_tables(state: Any) -> AuthTables:
@@ -311,6 +356,15 @@ _ROLE_BYTES: Final = 500
 _TOKEN_BYTES: Final = 1_100
 _AUDIT_BYTES: Final = 900
 _REVOCATION_BYTES: Final = 600
+_ISOLATED_BYTES: Final = 800
+
+
+def _encode_isolated(namespace: str, _: bool) -> Row:
+    return (namespace,)
+
+
+def _decode_isolated(row: GivenRow) -> tuple[str, bool]:
+    return row[0], True
 
 
 def _user_size(user: User) -> int:

@@ -10,12 +10,14 @@ from coord.core.auth import legacy
 from coord.core.auth.audit import append, never_audited
 from coord.core.auth.errors import (
     changed_meanwhile,
+    namespace_has_keys,
     role_in_use,
     role_not_found,
     user_exists,
     user_not_found,
 )
 from coord.core.auth.grants import ADMIN, BUILT_IN, MANAGES_SECURITY, THING_OF
+from coord.core.auth.isolation import namespaces_in
 from coord.core.auth.records import (
     ALL_NAMESPACES,
     AuditNote,
@@ -38,7 +40,7 @@ from coord.core.base.bounds import (
     validate_name,
 )
 from coord.core.base.context import Context
-from coord.core.base.levels import RIGHTS_LEVEL
+from coord.core.base.levels import ISOLATION_LEVEL, RIGHTS_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
@@ -63,7 +65,8 @@ class PutUser:
     """Create a user, or change one. `password_hash`: None leaves it as it was, "" removes it.
 
     `expected_revision` is the revision of the last change that the caller has seen: 0 if there was
-    no such user, None for whatever it is."""
+    no such user, None for whatever it is. `force` confirms that a namespace which gets its first
+    role takes over the keys that already have its prefix."""
 
     name: str
     bindings: tuple[Binding, ...] = ()
@@ -71,6 +74,7 @@ class PutUser:
     password_hash: str | None = field(default=None, repr=False)
     only_new: bool = False
     expected_revision: int | None = None
+    force: bool = field(default=False, hash=False)
 
 
 def _validate_user(command: PutUser, level: int) -> Rejected | None:
@@ -116,8 +120,25 @@ def _put_user(ctx: Context, tables: AuthTables, command: PutUser) -> Rejected | 
         refused = check_admins_left(tables, known)
         if refused is not None:
             return refused
+    if ctx.level >= ISOLATION_LEVEL:
+        refused = _isolate(ctx, tables, command)
+        if refused is not None:
+            return refused
     tables.put_user(user)
     return Done(ctx.next_revision())
+
+
+def _isolate(ctx: Context, tables: AuthTables, command: PutUser) -> Rejected | None:
+    """Isolate all namespaces in which the command binds the first role, or none."""
+    new = [one for one in namespaces_in(command.bindings) if one not in tables.isolated]
+    if new and len(tables.isolated) + len(new) > ctx.limits.max_users:
+        return limit_exceeded("isolated_namespaces", ctx.limits.max_users)
+    for namespace in new:
+        if not command.force and tables.has_keys(namespace):
+            return namespace_has_keys(namespace)
+    for namespace in new:
+        tables.isolate(namespace)
+    return None
 
 
 def _unexpected(

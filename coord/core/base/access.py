@@ -52,6 +52,12 @@ class Thing(StrEnum):
     BACKUP = "backup"  # a copy of everything, in all namespaces
 
 
+class Covered(StrEnum):
+    """The kinds of things that rules do not name, because those for another kind cover them."""
+
+    BLOB = "blob"  # a named one: by the rules for the key of that name
+
+
 class Span(NamedTuple):
     """An interval of names, from `first` up to but without `end`; None has no end. Names other than
     keys are their UTF-8 bytes."""
@@ -91,7 +97,7 @@ class Need(NamedTuple):
     """One thing that a request needs to be allowed. Without `spans`, that is all names."""
 
     verb: Verb
-    thing: Thing
+    thing: Thing | Covered
     spans: Spans | None = None
 
 

@@ -61,6 +61,7 @@ class Reason(StrEnum):
     ROLE_IN_USE = "ROLE_IN_USE"  # metadata: user
     TOKEN_NOT_FOUND = "TOKEN_NOT_FOUND"
     CHANGED_MEANWHILE = "CHANGED_MEANWHILE"  # metadata: mod_revision, expected
+    NAMESPACE_HAS_KEYS = "NAMESPACE_HAS_KEYS"  # metadata: namespace
     LAST_ADMIN = "LAST_ADMIN"  # nobody could administer the cluster any more
     WORKFLOW_NOT_FOUND = "WORKFLOW_NOT_FOUND"
     DEFINITION_NOT_FOUND = "DEFINITION_NOT_FOUND"

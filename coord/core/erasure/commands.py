@@ -13,10 +13,20 @@ from coord.core.base.bounds import check_labels, check_range, invalid
 from coord.core.base.context import Context
 from coord.core.base.levels import HIGHEST_LEVEL, TOTALS_LEVEL
 from coord.core.base.limits import Limits
+from coord.core.base.names import end_of
 from coord.core.base.refusal import Rejected
 from coord.core.base.replies import ReplyKind
 from coord.core.domain import CommandSpec, Domain
-from coord.core.erasure.kinds import KEYS, KINDS, NEWER, RUNS, SHAPES, remove_keys, remove_record
+from coord.core.erasure.kinds import (
+    KEYS,
+    KINDS,
+    NEWER,
+    RUNS,
+    SHAPES,
+    has_keys,
+    remove_keys,
+    remove_record,
+)
 from coord.core.erasure.runs import purge_run, stop_run
 from coord.core.erasure.state import ErasureTables, key_parts
 from coord.core.history.state import Erasure, term
@@ -119,8 +129,15 @@ def _wipe(ctx: Context, tables: ErasureTables, command: Erase) -> int:
     if command.labels or command.everything:  # another node may have runs that the leader lacks
         terms = tuple([term(namespace, "label", *one) for one in sorted(command.labels.items())])
         tables.history.erase(ctx, Erasure(namespace, terms=terms, everything=command.everything))
+    if command.everything and not _has_keys_or_blobs(tables, namespace):
+        tables.auth.end_isolation(namespace)
     tables.history.order_wipe(ctx, all_files=True)
     return ctx.revision
+
+
+def _has_keys_or_blobs(tables: ErasureTables, namespace: str) -> bool:
+    blobs = tables.tasks.blobs.named.keys_between((namespace, ""), end_of(namespace))
+    return next(blobs, None) is not None or has_keys(tables, f"{namespace}/")
 
 
 def _cost(state: State, namespace: str, command: Erase) -> int:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from coord.common.records import NamedTuple
+from coord.core.auth.state import AuthTables
 from coord.core.base.table import Table
 from coord.core.boards.store import BoardStore
 from coord.core.costs.state import CostTables
@@ -22,10 +23,11 @@ _MAX_DIGITS: Final = 18  # SQLite stores signed 64-bit integers
 class ErasureTables:
     """The tables of the other domains."""
 
-    __slots__ = ("boards", "costs", "flows", "history", "kv", "mail", "schedules", "tasks")
+    __slots__ = ("auth", "boards", "costs", "flows", "history", "kv", "mail", "schedules", "tasks")
 
     def __init__(self, parts: Mapping[str, Any]) -> None:
         self.tasks: TaskTables = parts["tasks"]
+        self.auth: AuthTables = parts["auth"]
         self.flows: FlowTables = parts["workflows"]
         self.mail: MailboxTables = parts["mailboxes"]
         self.boards: BoardStore = parts["boards"].store

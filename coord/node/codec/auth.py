@@ -50,7 +50,7 @@ K = AuthKind
 def _put_user(m: pb.PutUserRequest) -> PutUser:
     bindings = tuple([Binding(one.role, one.namespace) for one in m.bindings])
     password_hash = m.password_hash if m.HasField("password_hash") else None
-    return PutUser(m.name, bindings, m.disabled, password_hash, m.only_new, _expected(m))
+    return PutUser(m.name, bindings, m.disabled, password_hash, m.only_new, _expected(m), m.force)
 
 
 def _expected(m: pb.PutUserRequest | pb.PutRoleRequest) -> int | None:

@@ -89,13 +89,13 @@ def test_without_rules_everybody_may_do_everything() -> None:
 
 
 def checks(machine: Machine) -> list[Callable[[], object]]:
-    """The check of a write: by a user who may write everything, and by one with 64 rules."""
+    """The check of a write: by a user with a built-in role, and by one with 64 rules."""
     narrow = tuple([Rule("write", "key", Span(b"%02d" % n, b"%02d/" % n)) for n in range(64)])
     ask(machine, INTERNAL, PutRole("narrow", narrow), PutUser("eve", (Binding("narrow", "a"),)))
-    put, needs = KvPut(b"a/63", b""), REGISTRY.commands[KvPut].access.needs
+    needs = REGISTRY.commands[KvPut].access.needs
     both = [
-        partial(authorize, machine.state, principal, "", needs, put)
-        for principal in (ANN, Principal("user", "eve"))
+        partial(authorize, machine.state, principal, "", needs, KvPut(key, b""))
+        for principal, key in ((ANN, b"b/63"), (Principal("user", "eve"), b"a/63"))
     ]
     assert [check() for check in both] == [None, None]
     return [*both]

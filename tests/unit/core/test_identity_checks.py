@@ -67,8 +67,8 @@ def cut_out_record(tables: AuthTables) -> None:
 
 
 def _counted_anew(tables: AuthTables) -> AuthTables:
-    fresh = AuthTables(tables.settings, tables.tasks)
-    for name in ("users", "roles", "tokens", "revocations", "audit"):
+    fresh = AuthTables(tables.settings, tables.tasks, tables.kv)
+    for name in ("users", "roles", "tokens", "revocations", "isolated", "audit"):
         setattr(fresh, name, getattr(tables, name))
     fresh.rebuild()
     return fresh

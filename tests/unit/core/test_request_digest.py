@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from google.protobuf.message import Message
 
+from coord.core.auth.users import PutUser
 from coord.core.base.digests import is_legacy
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import Limits
@@ -118,6 +119,7 @@ MAY_CHANGE = {
     (SetLimit, "declarer"),
     (PutDefinition, "is_spared"),
     (DeleteTopic, "force"),
+    (PutUser, "force"),
     # The leader adds these.
     (SubmitTasks, "readings"),
     (PutSchedule, "same_as"),

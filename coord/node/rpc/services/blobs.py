@@ -16,7 +16,17 @@ from coord.core.attachments.commands import (
     owning_workflow,
     validate_address,
 )
-from coord.core.base.access import ALL_NAMES, Need, Needs, Span, Spans, Thing, Verb, beginning_with
+from coord.core.base.access import (
+    ALL_NAMES,
+    Covered,
+    Need,
+    Needs,
+    Span,
+    Spans,
+    Thing,
+    Verb,
+    beginning_with,
+)
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.base.values import size_of
@@ -74,7 +84,7 @@ def _lists_owned(request: pb.ListBlobsRequest) -> bool:
 
 
 _READS: Final[Needs] = (
-    Need(Verb.READ, Thing.KEY, _of(pb.ReadBlobRequest, _key_read)),
+    Need(Verb.READ, Covered.BLOB, _of(pb.ReadBlobRequest, _key_read)),
     Need(Verb.READ, Thing.TOPIC, topic_read),
     Need(Verb.WORK, Thing.TOPIC, topic_worked_on),
     Need(Verb.READ, Thing.QUEUE, _of(pb.ReadBlobRequest, _queue_read)),
@@ -82,7 +92,7 @@ _READS: Final[Needs] = (
     Need(Verb.READ, Thing.WORKFLOW, _of(pb.ReadBlobRequest, owning_workflow)),
 )
 _LISTS: Final[Needs] = (
-    Need(Verb.READ, Thing.KEY, _of(pb.ListBlobsRequest, _keys_listed)),
+    Need(Verb.READ, Covered.BLOB, _of(pb.ListBlobsRequest, _keys_listed)),
     Need(Verb.READ, Thing.QUEUE, _of(pb.ListBlobsRequest, owning_queue)),
     Need(Verb.READ, Thing.WORKFLOW, _of(pb.ListBlobsRequest, owning_workflow)),
     Need(Verb.READ, Thing.QUEUE, _of(pb.ListBlobsRequest, _all_if_owned)),
