@@ -61,9 +61,10 @@ class Store:
                 if len(self._prefixes) == 1:
                     raise
                 self._prefixes.remove(prefix)
-        for prefix in self._prefixes:
-            with suppress(CoordError):  # it is only displayed, and the next worker tries again
-                await record_origin(self._client, prefix + self._name, self._own.commit)
+        # Only under the namespace's own prefix, so that an erasure of the namespace covers the key.
+        blob = prefixes(self._client)[0] + self._name
+        with suppress(CoordError):  # it is only displayed, and the next worker tries again
+            await record_origin(self._client, blob, self._own.commit)
 
     async def load(self, name: str) -> Archive:
         """Return a release. Raises UnusableError, or CoordError if another try may succeed."""

@@ -79,6 +79,30 @@ async def test_every_file_and_a_node_that_was_down(nodes: LocalCluster) -> None:
         assert (await client.tasks.get(his.task_id)).spec.payload == shared
 
 
+async def test_a_namespace(nodes: LocalCluster) -> None:
+    shell = Shell(nodes.endpoints)
+    worker = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-m", "agentnode", "run", "tests.support.people"),
+        *("--endpoints", shell.endpoints, "--namespace", "acme"),
+    )
+    async with Client(nodes.endpoints, namespace="acme", name="annika") as client:
+        try:
+            while not await client.mailboxes.agents():
+                assert worker.returncode is None
+                await asyncio.sleep(0.05)
+            await spread(client, "annika", keys_under="acme/")
+        finally:
+            worker.kill()
+            await worker.wait()
+        await finish(client, "annika-queue")
+        await client.locks.acquire("annika")
+        for one in nodes.node_ids:
+            await eventually(lambda one=one: "history" in places(nodes, one, "annika-queue"))
+        await shell.run("coord erase --namespace acme --all --yes --wait")
+        for text in "annika", "people":  # the second is in the declarations and the stored code
+            assert not [one for one in nodes.node_ids if places(nodes, one, text)], text
+
+
 async def test_a_thousand_runs_and_killed_leaders(
     nodes: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

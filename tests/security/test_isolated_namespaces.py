@@ -11,7 +11,15 @@ import pytest
 
 from coord.cli.exits import CommandError
 from coord.client import Client, Credentials, FailedPreconditionError, PermissionDeniedError
+from coord.core.auth.records import Binding
+from coord.core.auth.users import Bootstrap, PutUser
+from coord.core.base.access import INTERNAL, USER, Principal
 from coord.core.base.levels import ISOLATION_LEVEL
+from coord.core.base.refusal import Rejected
+from coord.core.batch import Batch, Command, Request
+from coord.core.cluster.commands import RaiseLevel
+from coord.core.kv.writes import KvPut
+from coord.core.machine import Machine
 from coord.testing import LocalCluster
 from tests.support.deployments import checked_cluster
 from tests.support.intruders import ask, attempt
@@ -86,15 +94,20 @@ async def test_a_watch_ends_with_the_first_role() -> None:
         assert (await stream.create(key=KEY)).canceled
 
 
-@on_virtual_time
-async def test_the_raise_isolates_the_namespaces_that_have_users() -> None:
-    async with secured_node(level=ISOLATION_LEVEL - 1) as node:
-        outsider = await node.person("bob", "reader")
-        await ask(node.admin, "KV/Put", key=b"red/earlier")
-        await team(node)
-        assert await reads(outsider)
-        await ask(node.admin, "Cluster/RaiseLevel", level=ISOLATION_LEVEL)
-        assert not await reads(outsider)
+def test_the_raise_isolates_the_namespaces_that_have_users() -> None:
+    machine = Machine()
+
+    def apply(*commands: Command, by: Principal = INTERNAL) -> bool:
+        applied = machine.apply(Batch(1, 0, [Request(one, None, by) for one in commands]))
+        return not any(isinstance(one, Rejected) for one in applied.replies)
+
+    assert apply(RaiseLevel(ISOLATION_LEVEL - 1), Bootstrap(bytes(32)), KvPut(KEY, VALUE))
+    assert apply(
+        PutUser("ann", (Binding("worker", "red"),)), PutUser("bob", (Binding("worker", ""),))
+    )
+    assert apply(KvPut(KEY, b""), by=Principal(USER, "bob"))
+    assert apply(RaiseLevel(ISOLATION_LEVEL))
+    assert not apply(KvPut(KEY, b""), by=Principal(USER, "bob"))
 
 
 @pytest.fixture

@@ -54,7 +54,7 @@ async def chat(ctx: Context, said: str = "") -> None:
     ctx.restart(said + message.value)
 
 
-async def spread(client: Client, who: str) -> None:
+async def spread(client: Client, who: str, keys_under: str = "") -> None:
     """Store `who/PLACE` in many places. `selection` finds them all."""
     labels, tasks, queue = {"user": who}, client.tasks, f"q{sum(who.encode())}"
 
@@ -85,9 +85,10 @@ async def spread(client: Client, who: str) -> None:
     await client.boards.named(who).set("k", f"{who}/named")
     await client.schedules.put(who, "@yearly", task=TaskSpec("q", text("cron"), labels=labels))
     await client.blobs.put(f"files/{who}/cv", text("file", 5_000))
-    await client.kv.put(f"files/{who}/k", text("version"))
-    await client.kv.put(f"files/{who}/k", text("value"))
-    await client.kv.txn([], [Get(f"files/{who}/k"), Put("other", "x")])  # its reply is kept
+    await client.kv.put(f"{keys_under}files/{who}/k", text("version"))
+    await client.kv.put(f"{keys_under}files/{who}/k", text("value"))
+    # The reply of this transaction is kept.
+    await client.kv.txn([], [Get(f"{keys_under}files/{who}/k"), Put(f"{keys_under}other", "x")])
 
 
 def selection(who: str) -> str:

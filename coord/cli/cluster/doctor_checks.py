@@ -582,12 +582,14 @@ def _tokens(evidence: Evidence) -> Iterator[Result]:
 
 
 def _roles(evidence: Evidence) -> Iterator[Result]:
-    if isinstance(evidence.level, Missing) or evidence.level.level >= ISOLATION_LEVEL:
+    if isinstance(evidence.level, Missing):
+        yield _skipped("roles", evidence.level)
         return
-    if isinstance(evidence.users, Missing):
-        yield _skipped("roles", evidence.users)
+    users = evidence.users if evidence.level.level < ISOLATION_LEVEL else ()
+    if isinstance(users, Missing):
+        yield _skipped("roles", users)
         return
-    for user, namespaces in losing_access(evidence.users):
+    for user, namespaces in losing_access(users):
         named = ", ".join(map(repr, namespaces[:_MAX_SHOWN]))
         more = len(namespaces) - _MAX_SHOWN
         yield Result(
@@ -598,6 +600,7 @@ def _roles(evidence: Evidence) -> Iterator[Result]:
             "If the user needs them, or lists all keys, add a role in those namespaces or in all "
             f"with {cited('coord user set', user)} before you raise the level.",
         )
+    yield Result(Status.OK, "no user loses access through a pending upgrade")
 
 
 def _token_end_ms(token: TokenInfo) -> float:

@@ -42,8 +42,12 @@ _OF_PERSON: Final = (
     "names in the audit log, and the names of locks, limit keys and fairness keys",
 )
 _OF_TENANT: Final = (
-    "the tenant's users, roles, tokens, quota, deployments, open sessions and their locks",
-    "names in the audit log, and the names of its queues in the list of recent erasures",
+    "the tenant's users, roles, tokens and quota, and names in the audit log",
+    "keys outside its prefix, except for threads that only its runs have written to",
+)
+_UNTIL_RAISED: Final = (
+    "deployments, open sessions with their locks, and the names of some queues, until you raise "
+    "the cluster's feature level"
 )
 
 
@@ -120,6 +124,8 @@ async def erase(
         limits = [*_unattributed(eraser), *(_OF_TENANT if everything else _OF_PERSON), *_OUTSIDE]
         if not everything and (history.gaps or history.excluded_queues or not history.enabled):
             limits.insert(0, "unlabelled descendants of purged runs that the history lacks")
+        if everything and not eraser.covers_sessions:
+            limits.insert(0, _UNTIL_RAISED)
         _warn(eraser, plan, thread or [])
         if dry_run:
             _report(cli, eraser, plan.keys(), limits, None)

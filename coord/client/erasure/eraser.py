@@ -10,11 +10,13 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Final, TypeVar
 
+from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
 from coord.client.erasure.planning import (
     ATTACHED,
     BY_PREFIX,
     CONTAINERS,
+    OF_NAMESPACE,
     RUNS,
     SOURCES,
     Plan,
@@ -28,6 +30,7 @@ from coord.client.transport.errors import (
     NoLeaderError,
     UnavailableError,
 )
+from coord.core.base.levels import WHOLE_ERASURE_LEVEL
 from coord.pb import common_pb2
 from coord.pb import erasure_pb2 as pb
 
@@ -62,6 +65,7 @@ class Eraser:
         self._selection = selection
         self._scanned = 0  # the revision up to which the history is known
         self._revision = self._seen = 0  # where this scan began, and how many records it has read
+        self._began = 0  # the revision at which the first scan began
         self._patience_s = 0.0
         self.planner = Planner(selection)
         self.threads = ThreadSearch(core, selection, namespace)
@@ -70,6 +74,7 @@ class Eraser:
         self.blocked: set[str] = set()
         self.enclosing: set[str] = set()
         self.aborted = False
+        self.covers_sessions = False  # and the other kinds of `OF_NAMESPACE`
 
     async def scan(self) -> Plan:
         """Return what there is to erase now."""
@@ -77,12 +82,27 @@ class Eraser:
         for kind in (*SOURCES, *ATTACHED, *CONTAINERS, *RUNS):
             async for record in self._records(kind, selection.prefixes):
                 self.planner.add(kind, record)
+        self._began = self._began or self._revision
+        if selection.everything:
+            await self._add_namespace()
         plan = self.planner.plan()
         await self._add_threads(plan)
         self._scanned, self._patience_s = self._revision, _PATIENCE_S
         self.blocked = plan.blocked
         self.enclosing |= plan.enclosing
         return plan
+
+    async def _add_namespace(self) -> None:
+        """Add what belongs to the namespace as a whole. Sessions that were opened after the first
+        scan stay, because a connected client replaces each one that it loses."""
+        if (await self._retried(Cluster(self._core).level)).level < WHOLE_ERASURE_LEVEL:
+            return
+        self.covers_sessions = True
+        for kind in OF_NAMESPACE:
+            async for record in self._records(kind, ()):
+                session_id = int(record.key) if kind == "sessions" else -1
+                if session_id <= self._began and session_id != self._core.keeper.session_id:
+                    self.planner.add(kind, record)
 
     async def _add_threads(self, plan: Plan) -> None:
         """Add the keys and blobs of the threads that belong to the selected runs."""
@@ -124,7 +144,7 @@ class Eraser:
                 await self._remove(plan, ATTACHED)
                 await self._finish("remove", "tasks", [run.key for run in reversed(plan.runs)])
                 self.planner.removed(plan)
-                await self._remove(plan, CONTAINERS)
+                await self._remove(plan, (*CONTAINERS, *OF_NAMESPACE))
             for kind, keys in found.items():
                 self.removed[kind] |= keys
         kinds = ", ".join(found).replace("_", " ")

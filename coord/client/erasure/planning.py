@@ -23,6 +23,8 @@ ATTACHED: Final = (
 RUNS: Final = ("history", "workflows", "tasks")
 BY_PREFIX: Final = ("cached_replies", "blobs", "key_prefixes")
 CONTAINERS: Final = ("queues", "definitions", "limits", "type_catalogs", *_COSTS)
+OF_NAMESPACE: Final = ("sessions", "versions", "retired_releases", "history_exclusions")
+"""These are removed last, because the cleanups of cancelled runs need their workers."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,16 +11,16 @@ from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Needs, Thing, Verb
 from coord.core.base.bounds import check_labels, check_range, invalid
 from coord.core.base.context import Context
-from coord.core.base.levels import HIGHEST_LEVEL, TOTALS_LEVEL
+from coord.core.base.levels import HIGHEST_LEVEL, WHOLE_ERASURE_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.names import end_of
 from coord.core.base.refusal import Rejected
 from coord.core.base.replies import ReplyKind
 from coord.core.domain import CommandSpec, Domain
 from coord.core.erasure.kinds import (
+    FIRST_LEVELS,
     KEYS,
     KINDS,
-    NEWER,
     RUNS,
     SHAPES,
     has_keys,
@@ -60,7 +60,7 @@ class Erased(NamedTuple):
 
 def check_kind(kind: str, level: int = HIGHEST_LEVEL) -> Rejected | None:
     """Refuse an unknown kind of record."""
-    known = [one for one in SHAPES if level >= TOTALS_LEVEL or one not in NEWER]
+    known = [one for one in SHAPES if level >= FIRST_LEVELS.get(one, 0)]
     return None if kind in known else invalid("kind", f"kind must be one of {', '.join(known)}")
 
 
@@ -129,8 +129,11 @@ def _wipe(ctx: Context, tables: ErasureTables, command: Erase) -> int:
     if command.labels or command.everything:  # another node may have runs that the leader lacks
         terms = tuple([term(namespace, "label", *one) for one in sorted(command.labels.items())])
         tables.history.erase(ctx, Erasure(namespace, terms=terms, everything=command.everything))
-    if command.everything and not _has_keys_or_blobs(tables, namespace):
-        tables.auth.end_isolation(namespace)
+    if command.everything and ctx.level >= WHOLE_ERASURE_LEVEL:
+        if not tables.history.drop_named_erasures(namespace):
+            return 0
+        if not _has_keys_or_blobs(tables, namespace):
+            tables.auth.end_isolation(namespace)
     tables.history.order_wipe(ctx, all_files=True)
     return ctx.revision
 

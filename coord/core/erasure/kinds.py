@@ -12,12 +12,13 @@ from typing import Any, Final
 from coord.common.records import NamedTuple
 from coord.core.base.access import beginning_with
 from coord.core.base.context import Context
+from coord.core.base.levels import TOTALS_LEVEL, WHOLE_ERASURE_LEVEL
 from coord.core.base.names import Name
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.table import Table
 from coord.core.boards.store import Scope
 from coord.core.costs.state import RowKey
-from coord.core.erasure import events
+from coord.core.erasure import events, namespaces
 from coord.core.erasure.runs import as_labels, describe_task, describe_workflow
 from coord.core.erasure.state import ErasureTables, Found, Wanted, key_text
 from coord.core.kv.keys import KeyValue
@@ -42,7 +43,12 @@ from coord.core.workflows.operations.definitions import DELETE_DEFINITION, Delet
 
 KEYS: Final = "key_prefixes"
 HISTORY: Final = "history"
-NEWER: Final = ("cost_totals", "cost_labels", "events", "dead_events")
+FIRST_LEVELS: Final = {
+    **dict.fromkeys(("cost_totals", "cost_labels", "events", "dead_events"), TOTALS_LEVEL),
+    **dict.fromkeys(
+        ("sessions", "versions", "retired_releases", "history_exclusions"), WHOLE_ERASURE_LEVEL
+    ),
+}
 RUNS: Final = ("tasks", "workflows", HISTORY)
 
 _PAGE_ROWS: Final = 500
@@ -381,6 +387,23 @@ KINDS: Final[Mapping[str, Kind]] = {
     "limits": Kind("tasks.scheduling.limits", (str,), _named, _remove_limit),
     "cost_totals": Kind("costs.rows", (int, str, bytes), _cost_totals, _remove_cost_totals),
     "cost_labels": Kind("costs.labels", (str,), _cost_label, _remove_cost_label),
+    "sessions": Kind(
+        "tasks.sessions.sessions",
+        (int,),
+        namespaces.describe_session,
+        namespaces.close_session,
+        scoped=False,
+    ),
+    "versions": Kind(
+        "tasks.scheduling.versions.known",
+        (str,),
+        namespaces.describe_version,
+        namespaces.remove_version,
+    ),
+    "retired_releases": Kind(
+        "tasks.releases.retired", (str,), _named, namespaces.remove_retirement
+    ),
+    "history_exclusions": Kind("history.excluded", (str,), _named, namespaces.remove_exclusion),
 }
 
 SHAPES: Final[Mapping[str, tuple[type, ...]]] = {

@@ -42,6 +42,7 @@ def object_counts(state: State) -> Iterator[Count]:
         ("subscriptions", "subscriptions", limits.max_subscriptions),
         ("keys", "kv", limits.max_keys),
         ("namespaces_with_quotas", "namespace_quotas", limits.max_namespace_quotas),
+        ("isolated_namespaces", "isolated_namespaces", limits.max_users),
         ("users", "users", limits.max_users),
         ("roles", "roles", limits.max_roles),
         ("tokens", "tokens", limits.max_tokens),

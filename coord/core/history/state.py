@@ -19,6 +19,7 @@ from coord.core.state import State
 _KEY: Final = 0
 _ROW_BYTES: Final = 400
 _SERIAL_BYTES: Final = 40
+_DROPPED_AT_ONCE: Final = 2_000
 _PRUNED_AT_ONCE: Final = 2  # more than one, so that the table shrinks while erasures arrive
 
 
@@ -134,6 +135,19 @@ class HistoryTables:
                 horizon, pruned = erasures.pop_first()
                 self.serial_count -= len(pruned.serials)
                 self.put(self.settings._replace(horizon=horizon))
+
+    def drop_named_erasures(self, namespace: str) -> bool:
+        """Drop some of the erasures that name a namespace's queues and runs, and return whether
+        none is left. The caller has just listed an erasure of the whole namespace, which covers
+        them."""
+        named = [
+            revision
+            for revision, one in self.erasures.items()
+            if one.namespace == namespace and not one.follows_links
+        ]
+        for revision in named[:_DROPPED_AT_ONCE]:
+            self.erasures.remove(revision)
+        return len(named) <= _DROPPED_AT_ONCE
 
     def order_wipe(self, ctx: Context, *, all_files: bool) -> None:
         """Have each node remove what has been erased so far from its files."""

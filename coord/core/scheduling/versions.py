@@ -306,9 +306,17 @@ class Versions:
                 return limit_exceeded("versions_in_use_in_one_namespace", MAX_VERSIONS)
             return limit_exceeded("versions", MAX_ALL_VERSIONS)
         for one in idle[: max(0, over, len(idle) - IDLE_VERSIONS_KEPT)]:
-            self.size -= self.known.remove(one.name).size
-            self.declarations.purge(one.name)
+            self.remove(one.name)
         return None
+
+    def remove(self, name: Name) -> None:
+        """Remove a version that is not in use, with its declarations."""
+        version = self.known.remove(name)
+        self.size -= version.size
+        self.exist = len(self.known) > 0
+        self.declarations.purge(name)
+        if version.share:
+            self.index_shares(name[0])
 
 
 def _most_due(versions: list[Version], turns: dict[Name, int]) -> Version:

@@ -12,7 +12,7 @@ import pytest
 
 from coord.cli.cluster import doctor
 from coord.cli.cluster.doctor_checks import CHECKS, DAY_MS, MIB, Evidence, Missing, Status, examine
-from coord.client.auth_types import TokenInfo
+from coord.client.auth_types import Binding, TokenInfo, User
 from coord.client.cluster_types import (
     BackupStatus,
     ClusterStatus,
@@ -33,6 +33,7 @@ from coord.client.transport.errors import (
     PermissionDeniedError,
 )
 from coord.client.types import QueueInfo, RetentionPolicy
+from coord.core.base.levels import ISOLATION_LEVEL
 from coord.pb import task_pb2
 from tests.support.cli import Cli, make_member
 from tests.support.pages import Page
@@ -171,6 +172,15 @@ FAULTS = [
     ("cleanups", WARNING, "dead task t7", evidence(stalled=["t7"])),
     ("releases", WARNING, "such as t7", evidence(unserved=[Unserved("ab", "q", "t7")])),
     ("schedules", WARNING, "its next run is in 40 d", evidence(schedules=[schedule(40)])),
+    (
+        "roles",
+        WARNING,
+        "user 'ann'",
+        evidence(
+            level=FeatureLevel(14, 15, {"n1": 15, "n2": 14}),
+            users=[User("ann", (Binding("worker"), Binding("reader", "red")), False, False, 1, 1)],
+        ),
+    ),
     ("budgets", WARNING, "'usd' is soft", evidence(limits=[SOFT_BUDGET])),
     ("undeclared", WARNING, "'s' is paused", evidence(schedules=[schedule(0, retired_by="2")])),
     (
@@ -335,6 +345,33 @@ def test_many_tokens_and_schedules_are_summarized() -> None:
         "expiring as well: 2 tokens",
         "stuck as well: 2 schedules",
     ]
+
+
+def test_the_users_whom_the_raise_affects_are_named() -> None:
+    roles = {
+        "admin": "admin@*",
+        "auditor": "reader reader@*",
+        "blue-agent": "worker@blue",
+        "custom": "mine",
+        "deployer": "worker reader@* worker@red",
+        "reports": "submitter",
+    }
+    users = [
+        User(name, tuple(map(Binding.parse, held.split())), False, False, 1, 1)
+        for name, held in roles.items()
+    ]
+
+    def messages(level: int) -> list[str]:
+        given = evidence(users=users)
+        given.level = replace(given.level, level=level)
+        return [one.message for one in examine(given) if one.check == "roles"]
+
+    deployer, reports = messages(ISOLATION_LEVEL - 1)
+    assert "user 'deployer'" in deployer
+    assert deployer.endswith("keys and blobs of 'blue'")
+    assert "user 'reports'" in reports
+    assert reports.endswith("keys and blobs of 'blue', 'red'")
+    assert messages(ISOLATION_LEVEL) == ["no user loses access through a pending upgrade"]
 
 
 def test_what_was_not_measured_is_never_reported_as_ok() -> None:

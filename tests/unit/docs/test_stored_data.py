@@ -28,6 +28,7 @@ LASTING = {
     "Keys of named boards": "boards board_entries",
     "Named blobs": "named_blobs blob_contents blob_chunks",
     "Namespace quotas": "namespace_quotas",
+    "Isolated namespaces": "isolated_namespaces",
     "Users": "users",
     "Roles": "roles",
     "Tokens": "tokens",
