@@ -54,9 +54,7 @@ class Prefix:
         home = self.home(client)
         if home == self.plain or (not is_listing and await _exist(client, home + keys)):
             return home
-        try:
-            is_left = await _exist(client, self.plain + keys)
-        except PermissionDeniedError:
+        if (is_left := await _exist(client, self.plain + keys)) is None:
             return home
         if is_caller_spared():
             # A worker of 0.9.0 may continue this run, so its new threads stay where that one looks.
@@ -76,14 +74,14 @@ class Prefix:
 
 async def is_left_behind(client: Client, own: str, plain: str) -> bool:
     """Return whether a thread has no keys with its `own` prefix, but readable ones with `plain`."""
+    return not await _exist(client, own) and bool(await _exist(client, plain))
+
+
+async def _exist(client: Client, prefix: str) -> bool | None:
+    """Return whether any key has a prefix, or None if the client may not read them."""
     try:
-        return not await _exist(client, own) and await _exist(client, plain)
+        with unconfined():
+            found = await client.kv.range(prefix, prefix_end(prefix), limit=1, keys_only=True)
     except PermissionDeniedError:
-        return False
-
-
-async def _exist(client: Client, prefix: str) -> bool:
-    with unconfined():
-        return bool(
-            (await client.kv.range(prefix, prefix_end(prefix), limit=1, keys_only=True)).kvs
-        )
+        return None
+    return bool(found.kvs)

@@ -77,7 +77,8 @@ FORMER = {saver: "langgraph/", store: "langgraph/", session: "openai-agents/", a
 async def names_of(tenant):
     """Return the names of all keys in the cluster, and of the tenant's blobs."""
     keys = [one.key.decode() for one in await tenant.cluster.client.kv.get_prefix("")]
-    names = keys + [one.name for one in await tenant.client.blobs.list()]
+    blobs = json.loads(await tenant.coord("blob list -o json"))["blobs"]
+    names = keys + [one["name"] for one in blobs]
     return [one for one in names if not one.endswith("/swept")]
 
 
