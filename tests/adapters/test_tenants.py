@@ -22,9 +22,11 @@ from agentnode import Agent, Context, Retry
 from coord.cli.exits import CommandError
 from coord.client import FailedPreconditionError
 from coord.integrations.a2a import CoordTaskStore
+from coord.integrations.chat import chat_task
 from coord.integrations.langgraph import CoordSaver, CoordStore, run_graph
 from coord.integrations.mcp import create_server
 from coord.integrations.openai_agents import CoordSession
+from tests.support.chat import Site
 from tests.support.strict import claiming_as_last_release
 from tests.support.tenants import store_everything, tenants
 
@@ -148,6 +150,15 @@ async def talk(ctx: Context, text: str, thread: str | None) -> list[str]:
     return [one["content"] if isinstance(one, dict) else one.content for one in state["messages"]]
 
 
+@chat_task(agent, conversations="reply")
+async def reply(ctx, turn):
+    def count(state):
+        return {"messages": [("ai", f"{len(state['messages'])} so far")]}
+
+    graph = StateGraph(MessagesState).add_node(count).add_edge(START, "count").compile()
+    await turn.run(graph, thread_id=turn.conversation)
+
+
 async def ask(tenant, text, thread="chat 1"):
     payload = json.dumps({"text": text, "thread": thread}).encode()
     run = await tenant.client.tasks.submit("default", payload, type="talk")
@@ -160,6 +171,17 @@ async def test_one_graph_serves_the_workers_of_both():
         acme.work(agent), globex.work(agent)
         assert [await ask(acme, "a"), await ask(globex, "b")] == [["a"], ["b"]]
         assert [await ask(acme, "c"), await ask(acme, "d", None)] == [["a", "c"], ["d"]]
+
+
+async def test_each_tenant_has_its_own_chat():
+    async with tenants(has_roles=True) as (acme, globex):
+        site, answers = Site(reply), []
+        acme.work(agent), globex.work(agent)
+        for number, tenant in enumerate((acme, globex, acme)):
+            async with agent.connect(token=tenant.token, namespace=tenant.name):
+                await site.say(f"question {number}")
+                answers.append(await site.answers())
+        assert answers == [[["1 so far"]], [["1 so far"]], [["1 so far"], ["3 so far"]]]
 
 
 @pytest.mark.parametrize("is_spared", [False, True])

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from agentnode import Agent, Context
+from coord.cli.exits import CommandError
 from coord.client import Compare, CoordError, Delete, Get, InvalidArgumentError, Put, Txn
 from coord.client.sync import Client as BlockingClient
 from coord.workflow.sparing import acting_for
@@ -109,7 +110,7 @@ async def test_commands_and_pages_keep_to_their_namespace() -> None:
         assert acme.secret not in "".join(shown)
         assert globex.secret in shown[3]
         for command in "kv put k v", "kv get acme/k", "erase --prefix acme/ --yes":
-            with pytest.raises(InvalidArgumentError, match="outside namespace 'globex'"):
+            with pytest.raises(CommandError, match="outside namespace 'globex'"):
                 await globex.coord(command)
         assert "1 key deleted" in await globex.coord("kv del --all")
         assert acme.rows() == before
