@@ -232,7 +232,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.common.clock",
         "coord.common.ratelimit",
         "coord.security",
-        "coord.workflow.sparing",
+        "coord.workflow",
     ),
     "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (

@@ -62,12 +62,15 @@ class FakeClient:
         self.calls: list[tuple[str, tuple[Any, ...], dict[str, Any]]] = []
         self._core = SimpleNamespace(caller=_Group(self, "caller"), deadline=lambda _: None)
         self._core.read = _Group(self, "core").read
+        self._access = SimpleNamespace(namespace="")
+        self._core.caller.discovery = SimpleNamespace(access=self._access)
         self._core.timeout_ms = 10_000
         self._discovery = SimpleNamespace()
         self.made: list[tuple[str, dict[str, Any]]] = []
 
     def __call__(self, endpoints: str, **settings: Any) -> FakeClient:
         self.made.append((endpoints, settings))
+        self._access.namespace = getattr(settings.get("credentials"), "namespace", "")
         return self
 
     async def __aenter__(self) -> FakeClient:

@@ -66,6 +66,7 @@ EXTRA = {
     "coord history erase": ["t1"],
     "coord history set": ["--budget", "1GiB"],
     "coord kv del": ["k"],
+    "coord kv move": ["--namespace", "team", "k"],
     "coord kv txn": ["--then", "get k"],
     "coord lock check": ["file"],
     "coord lock release": ["--holder", "x"],
