@@ -14,7 +14,7 @@ from coord.client import Client, Credentials, FailedPreconditionError, Permissio
 from coord.core.auth.records import Binding
 from coord.core.auth.users import Bootstrap, PutUser
 from coord.core.base.access import INTERNAL, USER, Principal
-from coord.core.base.levels import ISOLATION_LEVEL
+from coord.core.base.levels import NAMESPACE_ROLES_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
@@ -101,12 +101,12 @@ def test_the_raise_isolates_the_namespaces_that_have_users() -> None:
         applied = machine.apply(Batch(1, 0, [Request(one, None, by) for one in commands]))
         return not any(isinstance(one, Rejected) for one in applied.replies)
 
-    assert apply(RaiseLevel(ISOLATION_LEVEL - 1), Bootstrap(bytes(32)), KvPut(KEY, VALUE))
+    assert apply(RaiseLevel(NAMESPACE_ROLES_LEVEL - 1), Bootstrap(bytes(32)), KvPut(KEY, VALUE))
     assert apply(
         PutUser("ann", (Binding("worker", "red"),)), PutUser("bob", (Binding("worker", ""),))
     )
     assert apply(KvPut(KEY, b""), by=Principal(USER, "bob"))
-    assert apply(RaiseLevel(ISOLATION_LEVEL))
+    assert apply(RaiseLevel(NAMESPACE_ROLES_LEVEL))
     assert not apply(KvPut(KEY, b""), by=Principal(USER, "bob"))
 
 

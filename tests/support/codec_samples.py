@@ -915,11 +915,8 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             password_hash="$argon2id$x",
             only_new=True,
             expected_revision=7,
-            force=True,
         ),
-        PutUser(
-            "ann", (Binding("reader", "*"), Binding("r", "")), True, "$argon2id$x", True, 7, True
-        ),
+        PutUser("ann", (Binding("reader", "*"), Binding("r", "")), True, "$argon2id$x", True, 7),
     ),
     K.DELETE_USER: (auth_pb2.DeleteUserRequest(header=HEADER, name="ann"), DeleteUser("ann")),
     K.PUT_ROLE: (
@@ -1543,6 +1540,8 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
 def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
+    forced = auth_pb2.PutUserRequest(header=HEADER, name="ann", force=True)
+    first += [(K.PUT_USER, forced, PutUser("ann", force=True))]
     first += [DECISION_SAMPLE]
     first += DECLARER_FIELDS
     holding = task_pb2.SubmitRequest(header=HEADER)

@@ -35,7 +35,7 @@ from coord.common.advice import cited
 from coord.common.cron import CronError, calendar_of
 from coord.common.durations import period_text
 from coord.common.terminal.text import counted
-from coord.core.base.levels import CHECKED_BUDGETS_LEVEL, ISOLATION_LEVEL, LOWEST_LEVEL
+from coord.core.base.levels import CHECKED_BUDGETS_LEVEL, LOWEST_LEVEL, NAMESPACE_ROLES_LEVEL
 
 DAY_MS: Final = 86_400_000
 MIB: Final = 1024 * 1024
@@ -585,7 +585,7 @@ def _roles(evidence: Evidence) -> Iterator[Result]:
     if isinstance(evidence.level, Missing):
         yield _skipped("roles", evidence.level)
         return
-    users = evidence.users if evidence.level.level < ISOLATION_LEVEL else ()
+    users = evidence.users if evidence.level.level < NAMESPACE_ROLES_LEVEL else ()
     if isinstance(users, Missing):
         yield _skipped("roles", users)
         return
@@ -594,7 +594,7 @@ def _roles(evidence: Evidence) -> Iterator[Result]:
         more = len(namespaces) - _MAX_SHOWN
         yield Result(
             Status.WARNING,
-            f"from feature level {ISOLATION_LEVEL}, the built-in roles of user {user!r} in the "
+            f"from feature level {NAMESPACE_ROLES_LEVEL}, the built-in roles of user {user!r} in the "
             f"default namespace no longer cover the keys and blobs of {named}"
             + (f" and {counted(more, 'other namespace')}" if more > 0 else ""),
             "If the user needs them, or lists all keys, add a role in those namespaces or in all "

@@ -25,7 +25,7 @@ from coord.core.auth.tokens import (
     look_at_lease,
 )
 from coord.core.base.context import Context
-from coord.core.base.levels import ISOLATION_LEVEL
+from coord.core.base.levels import NAMESPACE_ROLES_LEVEL
 from coord.core.base.replies import ReplyKind
 from coord.core.domain import Domain
 
@@ -42,7 +42,7 @@ def _rebuild(ctx: Context, tables: AuthTables) -> None:
 
 
 def _level_raised(ctx: Context, tables: AuthTables, before: int) -> None:
-    if before < ISOLATION_LEVEL <= ctx.level:
+    if before < NAMESPACE_ROLES_LEVEL <= ctx.level:
         for namespace in sorted(tables.users_by_namespace):
             tables.isolate(namespace)
 

@@ -15,7 +15,7 @@ from coord.core.auth.state import (
     is_way_in,
 )
 from coord.core.base.invariants import invariant
-from coord.core.base.levels import ISOLATION_LEVEL
+from coord.core.base.levels import NAMESPACE_ROLES_LEVEL
 from coord.core.state import State
 
 
@@ -25,7 +25,7 @@ def check(state: State) -> None:
     _check_chain(tables)
     _check_derived(tables)
     _check_timers(state, tables)
-    if state.level >= ISOLATION_LEVEL:
+    if state.level >= NAMESPACE_ROLES_LEVEL:
         exposed = [one for one in tables.users_by_namespace if one not in tables.isolated]
         invariant(not exposed, "a namespace with users is isolated", exposed)
     if tables.guarded:

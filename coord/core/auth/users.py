@@ -40,7 +40,7 @@ from coord.core.base.bounds import (
     validate_name,
 )
 from coord.core.base.context import Context
-from coord.core.base.levels import ISOLATION_LEVEL, RIGHTS_LEVEL
+from coord.core.base.levels import NAMESPACE_ROLES_LEVEL, RIGHTS_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
@@ -120,7 +120,7 @@ def _put_user(ctx: Context, tables: AuthTables, command: PutUser) -> Rejected | 
         refused = check_admins_left(tables, known)
         if refused is not None:
             return refused
-    if ctx.level >= ISOLATION_LEVEL:
+    if ctx.level >= NAMESPACE_ROLES_LEVEL:
         refused = _isolate(ctx, tables, command)
         if refused is not None:
             return refused

@@ -366,7 +366,7 @@ ORPHANS_LEVEL: Final = 15
 """A child records that its parent awaits it, and pauses while that parent is dead."""
 KEPT_MAILBOXES_LEVEL: Final = 15
 """A mailbox with messages or an agent's state is deleted only by force."""
-ISOLATION_LEVEL: Final = 15
+NAMESPACE_ROLES_LEVEL: Final = 15
 """Built-in roles of the default namespace exclude the keys and blobs of namespaces with users."""
 WHOLE_ERASURE_LEVEL: Final = 15
 """The erasure of a namespace covers its sessions, versions and remaining settings."""

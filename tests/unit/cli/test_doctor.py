@@ -33,7 +33,7 @@ from coord.client.transport.errors import (
     PermissionDeniedError,
 )
 from coord.client.types import QueueInfo, RetentionPolicy
-from coord.core.base.levels import ISOLATION_LEVEL
+from coord.core.base.levels import NAMESPACE_ROLES_LEVEL
 from coord.pb import task_pb2
 from tests.support.cli import Cli, make_member
 from tests.support.pages import Page
@@ -366,12 +366,12 @@ def test_the_users_whom_the_raise_affects_are_named() -> None:
         given.level = replace(given.level, level=level)
         return [one.message for one in examine(given) if one.check == "roles"]
 
-    deployer, reports = messages(ISOLATION_LEVEL - 1)
+    deployer, reports = messages(NAMESPACE_ROLES_LEVEL - 1)
     assert "user 'deployer'" in deployer
     assert deployer.endswith("keys and blobs of 'blue'")
     assert "user 'reports'" in reports
     assert reports.endswith("keys and blobs of 'blue', 'red'")
-    assert messages(ISOLATION_LEVEL) == ["no user loses access through a pending upgrade"]
+    assert messages(NAMESPACE_ROLES_LEVEL) == ["no user loses access through a pending upgrade"]
 
 
 def test_what_was_not_measured_is_never_reported_as_ok() -> None:

@@ -84,7 +84,7 @@ def test_a_user_is_made_with_roles_and_a_password(
     assert "worker, reader@*" in found.out
     ((_, arguments, options),) = cli.client.calls
     assert arguments == ("ann", list(ANN.bindings))
-    assert options == {"password": "correct horse", "only_new": True}
+    assert options == {"password": "correct horse", "only_new": True, "force": False}
     _typed(monkeypatch, "")
     assert "no password" in cli("user", "create", "ann", "--password").err
     assert "ROLE@NAMESPACE" in cli("user", "create", "ann", "--role", "@team").err
@@ -94,7 +94,7 @@ def test_a_change_of_a_user_keeps_the_rest(cli: Cli) -> None:
     cli.client.replies |= {"auth.get_user": replace(ANN, disabled=True, mod_revision=5)}
     cli.client.replies["auth.put_user"] = ANN
     assert cli("user", "set", "ann", "--no-password").code == 0
-    kept = {"disabled": True, "expected_revision": 5}
+    kept = {"disabled": True, "expected_revision": 5, "force": False}
     assert cli.client.calls[-1][1:] == (("ann", ANN.bindings), {"password": "", **kept})
     assert cli("user", "set", "ann", "--role", "admin@*").code == 0
     admin = (Binding("admin", "*"),)
@@ -102,7 +102,7 @@ def test_a_change_of_a_user_keeps_the_rest(cli: Cli) -> None:
     assert cli("user", "enable", "ann").code == 0
     assert cli.client.calls[-1][1:] == (
         ("ann", ANN.bindings),
-        {"password": None, "disabled": False, "expected_revision": 5},
+        {"password": None, "disabled": False, "expected_revision": 5, "force": False},
     )
     assert cli("user", "set", "ann", "--role", "worker", "--no-roles").code == 2
     assert cli("user", "set", "ann").code == 2
