@@ -5,6 +5,7 @@ are set in samples of their own, in `LATER_FIELDS`."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from google.protobuf.message import Message
@@ -1540,8 +1541,9 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
 def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
-    forced = auth_pb2.PutUserRequest(header=HEADER, name="ann", force=True)
-    first += [(K.PUT_USER, forced, PutUser("ann", force=True))]
+    forced = auth_pb2.PutUserRequest(force=True)
+    forced.MergeFrom(SAMPLES[K.PUT_USER][0])
+    first += [(K.PUT_USER, forced, replace(SAMPLES[K.PUT_USER][1], force=True))]
     first += [DECISION_SAMPLE]
     first += DECLARER_FIELDS
     holding = task_pb2.SubmitRequest(header=HEADER)

@@ -594,8 +594,8 @@ def _roles(evidence: Evidence) -> Iterator[Result]:
         more = len(namespaces) - _MAX_SHOWN
         yield Result(
             Status.WARNING,
-            f"from feature level {NAMESPACE_ROLES_LEVEL}, the built-in roles of user {user!r} in the "
-            f"default namespace no longer cover the keys and blobs of {named}"
+            f"from feature level {NAMESPACE_ROLES_LEVEL}, the built-in roles of user {user!r} in "
+            f"the default namespace no longer cover the keys and blobs of {named}"
             + (f" and {counted(more, 'other namespace')}" if more > 0 else ""),
             "If the user needs them, or lists all keys, add a role in those namespaces or in all "
             f"with {cited('coord user set', user)} before you raise the level.",
