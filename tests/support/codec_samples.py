@@ -5,6 +5,7 @@ are set in samples of their own, in `LATER_FIELDS`."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from google.protobuf.message import Message
@@ -915,11 +916,8 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             password_hash="$argon2id$x",
             only_new=True,
             expected_revision=7,
-            force=True,
         ),
-        PutUser(
-            "ann", (Binding("reader", "*"), Binding("r", "")), True, "$argon2id$x", True, 7, True
-        ),
+        PutUser("ann", (Binding("reader", "*"), Binding("r", "")), True, "$argon2id$x", True, 7),
     ),
     K.DELETE_USER: (auth_pb2.DeleteUserRequest(header=HEADER, name="ann"), DeleteUser("ann")),
     K.PUT_ROLE: (
@@ -1543,6 +1541,9 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
 def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
+    forced = auth_pb2.PutUserRequest(force=True)
+    forced.MergeFrom(SAMPLES[K.PUT_USER][0])
+    first += [(K.PUT_USER, forced, replace(SAMPLES[K.PUT_USER][1], force=True))]
     first += [DECISION_SAMPLE]
     first += DECLARER_FIELDS
     holding = task_pb2.SubmitRequest(header=HEADER)
