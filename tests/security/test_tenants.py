@@ -116,6 +116,18 @@ async def test_commands_and_pages_keep_to_their_namespace() -> None:
         assert acme.rows() == before
 
 
+async def test_a_command_moves_keys_into_a_namespace() -> None:
+    async with tenants() as (acme, _):
+        everyone = acme.cluster.client
+        lease = (await everyone.leases.grant(3_600_000)).id
+        for name in "config/model", "other":
+            await everyone.kv.put(name, "v", lease=lease)
+        await acme.client.blobs.put("config/file", b"v")
+        assert await acme.coord("kv move config/") == "1 key and 0 blobs moved\n"
+        found = [(one.key, one.value, one.lease) for one in await everyone.kv.get_prefix("")]
+        assert found == [(b"acme/config/model", b"v", lease), (b"other", b"v", lease)]
+
+
 async def test_the_blocking_client_spares_its_caller() -> None:
     def use(address: str) -> None:
         with BlockingClient(address, namespace="acme") as client:

@@ -259,7 +259,7 @@ async def move(
         ),
     ] = None,
 ) -> None:
-    """Move the keys and named blobs with a prefix into the namespace.
+    """Move the keys with a prefix into the namespace, with the blobs of their threads.
 
     Each name gains `NAMESPACE/` at its start, and nothing is overwritten. Stop the programs that
     use them first. If the command is interrupted, repeat it."""

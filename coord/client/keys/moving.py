@@ -1,4 +1,5 @@
-"""Moves keys and named blobs into a namespace, by putting `NAMESPACE/` before their names.
+"""Moves keys into a namespace, by putting `NAMESPACE/` before their names. Blobs are already in
+one, but those of threads and sessions are renamed too, because adapters find them by their prefix.
 
 Blobs are copied first and deleted last, and each key moves in a transaction. An interrupted move
 therefore loses nothing, and repeating it finishes it."""
@@ -21,6 +22,7 @@ from coord.common.threads import LANGGRAPH, SESSION, thread_of
 _PAGE_KEYS: Final = 100
 _BATCH_BYTES: Final = 1024 * 1024
 _A2A_TASK: Final = re.compile(rb"(.*/)task/([^/]*/[^/]*/)").fullmatch
+_OF_THREAD: Final = re.compile(r"/(blob/[0-9a-f]{32}|[0-9a-f]{16})/[0-9a-f]{32}").search
 _SWEPT: Final = f"{LANGGRAPH}/swept".encode()  # each prefix of a saver has its own
 
 
@@ -32,7 +34,8 @@ async def move_into_namespace(client: Client, prefixes: Sequence[str]) -> tuple[
         if home.startswith(prefix) or prefix.startswith(home):
             raise ValueError(f"the prefix {prefix!r} overlaps with the namespace's own, {home!r}")
     with unconfined():
-        blobs = {one.name for prefix in prefixes for one in await client.blobs.list(prefix)}
+        listed = [one for prefix in prefixes for one in await client.blobs.list(prefix)]
+        blobs = {one.name for one in listed if _OF_THREAD(one.name)}
         await _check_free(client, home, prefixes, blobs)
         for name in blobs:
             await client.blobs.put(home + name, client.blobs.stream(name))
