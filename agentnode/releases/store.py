@@ -25,6 +25,7 @@ from agentnode.releases.own import OwnRelease
 from coord.client import Client, KeptRelease, NotFoundError, PermissionDeniedError
 from coord.client.diagnosis.release_origins import record_origin
 from coord.client.diagnosis.releases import prefixes
+from coord.client.keys.confinement import unconfined
 
 _POLL_S: Final = 2.0
 _POLLS_PER_REVIEW: Final = 5
@@ -61,9 +62,10 @@ class Store:
                 if len(self._prefixes) == 1:
                     raise
                 self._prefixes.remove(prefix)
-        for prefix in self._prefixes:
-            with suppress(CoordError):  # it is only displayed, and the next worker tries again
-                await record_origin(self._client, prefix + self._name, self._own.commit)
+        # Only under the namespace's own prefix, so that an erasure of the namespace covers the key.
+        blob = prefixes(self._client)[0] + self._name
+        with suppress(CoordError):  # it is only displayed, and the next worker tries again
+            await record_origin(self._client, blob, self._own.commit)
 
     async def load(self, name: str) -> Archive:
         """Return a release. Raises UnusableError, or CoordError if another try may succeed."""
@@ -139,7 +141,7 @@ class Store:
                     self._log.info("release deleted, because no run needs it", release=name)
 
     async def _delete(self, blob: str) -> bool:
-        with suppress(PermissionDeniedError):
+        with suppress(PermissionDeniedError), unconfined():
             await self._client.kv.delete(blob)  # its origin
         return await self._client.blobs.delete(blob)
 
