@@ -41,7 +41,7 @@ def main(arguments: list[str]) -> int:
         print(f"{arguments[0]}: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        print("interrupted; everything was stopped and removed", file=sys.stderr)
+        print("interrupted; the temporary cluster was stopped and removed", file=sys.stderr)
         return 130
     return 0
 

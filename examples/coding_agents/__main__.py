@@ -7,6 +7,7 @@ import argparse
 import asyncio
 import json
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -51,8 +52,9 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     return options
 
 
-async def follow(client: Client, task_id: str) -> bool:
-    """Print a job's output and its outcome. Return whether it was merged."""
+async def follow(client: Client, task_id: str, unsaved: list[str]) -> bool:
+    """Print a job's output and its outcome. Return whether it was merged. The job leaves `unsaved`
+    once its work is safe."""
     handle, line = run_job.handle(task_id), ""
     async with asyncio.TaskGroup() as tasks:
         explaining = tasks.create_task(explain_changes(client, task_id))
@@ -68,7 +70,9 @@ async def follow(client: Client, task_id: str) -> bool:
         cause = "cancelled" if error.state == "CANCELLED" else error.last_error
         show(f"{task_id}  not merged: {cause}")
         show(f"{task_id}  {await asyncio.to_thread(save_files, task_id)}")
+        unsaved.remove(task_id)
         return False
+    unsaved.remove(task_id)
     show(f"{task_id}  merged as {commit}" if commit else f"{task_id}  has changed nothing")
     return commit is not None
 
@@ -98,6 +102,17 @@ def save_files(task_id: str) -> str:
     return f"its checkout is saved in {folder}/repo"
 
 
+def save_unmerged(unsaved: list[str]) -> None:
+    """Save the work of interrupted jobs. A second Ctrl-C does not stop this."""
+    previous = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    try:
+        # A closed terminal fails the first line, so all the files are saved before it.
+        for line in [f"{task_id}  {save_files(task_id)}" for task_id in unsaved]:
+            show(line)
+    finally:
+        signal.signal(signal.SIGINT, previous)
+
+
 async def watch_approvals(client: Client, *, approves: bool) -> None:
     seen: list[TaskApproval] = []
     while True:
@@ -115,14 +130,16 @@ async def watch_approvals(client: Client, *, approves: bool) -> None:
         await asyncio.sleep(0.2)
 
 
-async def run(options: argparse.Namespace) -> bool:
+async def run(options: argparse.Namespace, unsaved: list[str]) -> bool:
     async with agent.connect() as client:
         await client.limits.set(BUDGET, budget=LimitBudget(options.budget, hard=True))
         terms = options.repository, options.test, options.agent, options.branch, options.review
-        handles = [await run_job.submit(Job(prompt, *terms)) for prompt in options.jobs]
+        for prompt in options.jobs:
+            handle = await run_job.submit(Job(prompt, *terms))
+            unsaved.append(handle.task_id)
         async with asyncio.TaskGroup() as tasks:
             watcher = tasks.create_task(watch_approvals(client, approves=options.yes))
-            merged = await asyncio.gather(*[follow(client, one.task_id) for one in handles])
+            merged = await asyncio.gather(*[follow(client, one, unsaved) for one in unsaved])
             watcher.cancel()
         spent = (await client.limits.get(BUDGET)).spent
         print(f"merged {sum(merged)} of {len(merged)} jobs into {options.branch}: {spent} tokens")
@@ -145,7 +162,9 @@ def main(arguments: list[str]) -> int:
             place.cluster.start_web()
             show(f"the dashboard is at {place.cluster.web_url}")
         show(f"for `coord` commands: export COORD_ENDPOINTS={os.environ['COORD_ENDPOINTS']}")
-        return 0 if asyncio.run(run(options)) else 1
+        unsaved: list[str] = []
+        stack.callback(save_unmerged, unsaved)  # before the cluster is removed
+        return 0 if asyncio.run(run(options, unsaved)) else 1
 
 
 if __name__ == "__main__":

@@ -422,7 +422,9 @@ async def test_the_command_reports_why_a_job_waits(origin, monkeypatch, capsys):
         monkeypatch.setitem(proxy.ROUTES, "/v1/chat/completions", (model, "/chat/completions"))
         async with model, LocalCluster() as cluster:
             handle = await jobs.run_job.submit(job_in(origin, "true"))
-            following = asyncio.create_task(command.follow(cluster.client, handle.task_id))
+            following = asyncio.create_task(
+                command.follow(cluster.client, handle.task_id, [handle.task_id])
+            )
             await eventually(lambda: "no worker" in output())
             cluster.work(jobs.agent)
             await eventually(lambda: f"ConnectionError: cannot connect to {url}" in output())

@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import signal
 import tempfile
 from dataclasses import replace
 from functools import partial
@@ -11,6 +12,7 @@ from unittest.mock import patch
 
 import pytest
 
+from coord.localcluster.cluster import LocalCluster
 from examples.coding_agents import __main__ as command
 from examples.coding_agents import sample
 from examples.playground import playground
@@ -79,6 +81,29 @@ def test_the_command_saves_the_work_of_a_failed_job(monkeypatch, capsys, tmp_pat
     saved = re.search(r"its checkout is saved in (.+)", output := capsys.readouterr().out)
     assert saved, output
     assert Path(saved[1], "tips.py").read_text() == "PERCENT = 15\n"
+
+
+def test_ctrl_c_saves_the_work_of_a_job_under_review(monkeypatch, capsys, tmp_path):
+    def show(line):
+        print(line)
+        if "'prompt'" in line:  # the job waits for its review
+            signal.raise_signal(signal.SIGINT)
+
+    monkeypatch.setattr(sample, "PROMPTS", sample.PROMPTS[:1])
+    monkeypatch.setattr(command, "show", show)
+    monkeypatch.setattr(command, "EXPLAIN_EVERY_S", 0.2)
+    monkeypatch.setattr(command, "playground", partial(playground, nodes=1))
+    monkeypatch.setattr(LocalCluster, "start_web", lambda _: None)
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with patch.dict(os.environ), pytest.raises(KeyboardInterrupt):
+            command.main(["--review"])
+    finally:
+        signal.signal(signal.SIGINT, previous)
+    saved = re.search(r"its checkout is saved in (.+)", output := capsys.readouterr().out)
+    assert saved, output
+    assert "PERCENT" in Path(saved[1], "tips.py").read_text()
 
 
 # The rule that each bug breaks, its file, the correct text and the wrong one.
