@@ -2,7 +2,8 @@
 
 A *draft* is output that may still be retracted. The marker `hold` begins one that takes in whatever
 follows, and the marker `draft` adds text to one by its key. A draft is *guarded* if a check is yet
-to accept it, so it is also retracted if its task ends first. Tool calls are never retracted."""
+to accept it, so it is also retracted if its task ends first. But a finished message of a graph that
+is stopped stays on the page, as `UNCHECKED` text. Tool calls are never retracted."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ import pydantic_core
 
 from agentnode.replay.calls.chat import MARKER
 from coord.integrations.agent_steps import digest
-from coord.integrations.chat.parts import UNDECIDED, WITHHELD, Part
+from coord.integrations.chat.parts import UNCHECKED, UNDECIDED, WITHHELD, Part
 
 BROWSER: Final = "$browser:"
 """Followed by a tool's name, this is the approval by which a task waits for the page to run it."""
@@ -43,6 +44,7 @@ class _Text(list[str]):
 class _Draft:
     is_hold: bool = False
     is_guarded: bool = False
+    is_finished: bool = False  # it is a whole message of a graph
     has_question: bool = False  # whether the check is about the user's message too
     graph: str = ""  # the run of a graph whose message this is
     items: list[str] = field(default_factory=list)
@@ -74,9 +76,11 @@ class Fold:
         self._retracted: set[str] = set()  # IDs of items
         self._is_withheld = False
 
-    def parts(self, *, is_final: bool = False) -> Iterator[Part]:
-        """With `is_final`, no more output will come."""
+    def parts(self, *, is_final: bool = False, is_stopped: bool = False) -> Iterator[Part]:
+        """With `is_final`, no more output will come. `is_stopped` means that it was cancelled."""
         lapsed = [one for one in self._open.values() if is_final and one.is_guarded]
+        unchecked = {name for one in lapsed if is_stopped and one.is_finished for name in one.items}
+        lapsed = [one for one in lapsed if not (is_stopped and one.is_finished)]
         retracted = self._retracted.union(*(one.items for one in lapsed))
         growing = {name for one in self._open.values() if not one.is_hold for name in one.items}
         if self._is_withheld or any(one.has_question for one in lapsed):
@@ -85,7 +89,10 @@ class Fold:
             if isinstance(item, _Text):
                 if name not in retracted:
                     grows = item is self._text or name in growing
-                    yield Part(name, item.kind, item.joined(), "", "running" if grows else "done")
+                    label = UNCHECKED if name in unchecked and item.kind == "text" else ""
+                    yield Part(
+                        name, item.kind, item.joined(), label, "running" if grows else "done"
+                    )
                 continue
             if is_final and name in self._undecided and isinstance(item, Part):
                 yield item if item.has_ended else item.ended()._replace(output=UNDECIDED)
@@ -163,6 +170,8 @@ class Fold:
                 self._text = None
             case "guard", {"key": str(key)} if key in self._open:
                 self._open[key].is_guarded = True
+            case "finish", {"key": str(key)} if key in self._open:
+                self._open[key].is_finished = True
             case "confirm", {"key": str(key)}:
                 self._confirm(key)
             case "retract", {"key": str(key)}:

@@ -153,9 +153,10 @@ class _Task(_Run):
         self._fold = Fold(task_id)
         self._last: OutputChunk | None = None
         self._is_final = follower.mode == "remains"
+        self._is_stopped = False
 
     def parts(self) -> Iterator[Part]:
-        yield from self._fold.parts(is_final=self._is_final)
+        yield from self._fold.parts(is_final=self._is_final, is_stopped=self._is_stopped)
         yield from super().parts()
 
     async def _read(self) -> None:
@@ -167,6 +168,7 @@ class _Task(_Run):
             await self._take_all(tasks.stream(self._id, timeout_ms=_OUTAGE_MS))
             return
         self._is_final |= task.finished
+        self._is_stopped = task.state is TaskState.CANCELLED
         await self._take_all(stored_output(self._client._core, self._id))
         if mode == "remains" and task.state is not TaskState.COMPLETED:
             with suppress(TimeoutError):

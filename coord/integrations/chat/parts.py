@@ -14,6 +14,7 @@ TASK_ID: Final = re.compile(r"t\d+")
 UNDECIDED: Final = "The turn ended before this call had a result."
 NO_RESULT: Final = f"{UNDECIDED} It may have taken effect."
 WITHHELD: Final = "withheld"  # the data that says that the user's message was not accepted
+UNCHECKED: Final = "unchecked"  # the name of text that the user sees, but later prompts leave out
 
 
 class ChatError(Exception):
@@ -59,6 +60,10 @@ class Part(NamedTuple):
     @property
     def has_ended(self) -> bool:
         return self.state not in ("running", "asking")
+
+    @property
+    def is_accepted_text(self) -> bool:
+        return self.kind == "text" and self.name != UNCHECKED
 
     @property
     def output_text(self) -> str:
@@ -152,8 +157,8 @@ def position(task_id: str) -> tuple[int, str]:
 
 
 def text_of(parts: Iterable[Part]) -> str:
-    """Return the text of an answer, with a paragraph for each part."""
-    return "\n\n".join(one.value for one in parts if one.kind == "text")
+    """Return the accepted text of an answer, with a paragraph for each part."""
+    return "\n\n".join(one.value for one in parts if one.is_accepted_text)
 
 
 def denial(reason: str | None) -> str:

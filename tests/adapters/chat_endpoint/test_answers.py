@@ -74,7 +74,7 @@ async def test_a_thread_loses_rejected_text_although_the_handler_gets_no_history
     assert desk.told == ["code", "hi"]
 
 
-@kinds("plain", "pydantic_ai", "openai_agents", "langgraph")
+@pytest.mark.parametrize("kind", ["plain", "pydantic_ai", "openai_agents", long("openai_session")])
 async def test_a_stop_before_the_verdict_retracts_the_text(cluster, kind):
     desk = Desk(cluster, kind, guarded=True)
     turn = await desk.send("code")
@@ -84,6 +84,20 @@ async def test_a_stop_before_the_verdict_retracts_the_text(cluster, kind):
     await desk.judging.wait()
     assert shown(await desk.stop(turn)) == []
     await continues_without_the_secret(desk)
+
+
+@pytest.mark.parametrize("kind", ["langgraph", "langgraph_thread"])
+async def test_a_stopped_graph_keeps_its_finished_message_out_of_later_prompts(cluster, kind):
+    desk = Desk(cluster, kind, guarded=True)
+    turn = await desk.send("code")
+    await desk.sees(turn, SECRET)
+    assert shown(await desk.stop(turn)) == [], "it was not finished"
+    turn = await desk.send("code", name="again")
+    await desk.judging.wait()
+    assert SECRET in shown(await desk.stop(turn))[0]
+    assert (await desk.say("hi")).status == "completed"
+    assert SECRET not in json.dumps(desk.prompts[-1])
+    assert SECRET in shown((await desk.open()).turns[1])[0]
 
 
 @each_kind

@@ -17,7 +17,8 @@ def for_model(turns: Iterable[Exchange]) -> Iterator[Exchange]:
     for turn in turns:
         if not turn.is_withheld:
             parts = [_call(one.ended()) if one.kind == "tool" else one for one in turn.parts]
-            yield turn._replace(parts=tuple(one for one in parts if one.kind in ("text", "tool")))
+            kept = (one for one in parts if one.is_accepted_text or one.kind == "tool")
+            yield turn._replace(parts=tuple(kept))
 
 
 def _call(part: Part) -> Part:

@@ -5,7 +5,8 @@ So streamed tokens are only drafts, which the state confirms, replaces or retrac
 handler emits all messages of the state again, and readers ignore those that they have.
 
 Any later node may be a guardrail. So a complete message stays a guarded draft until the graph
-moves on to another message, asks a question or ends."""
+moves on to another message, asks a question or ends. If the user stops the turn before that, the
+message stays on the page, but not in later prompts."""
 
 from __future__ import annotations
 
@@ -75,7 +76,8 @@ async def run(ctx: Context, graph: Any, turn: Turn, options: dict[str, Any]) -> 
     except TaskSuspended, GeneratorExit:
         raise
     except BaseException:
-        user.settle(accepted=False)
+        if not ctx.is_cancelled:  # readers know what the end of the task means for the drafts
+            user.settle(accepted=False)
         raise
     user.settle(accepted=True)
     return output
@@ -112,7 +114,7 @@ class _User(Audience):
             self._draft(name, message)
             is_whole = not isinstance(message, AIMessageChunk) or message.chunk_position == "last"
             if is_whole or node in self._followed:
-                self._guard(name)
+                self._guard(name, is_finished=is_whole)
 
     def _show_state(self, messages: list[Any]) -> None:
         ids = [one.id or f"{self._question} {number}" for number, one in enumerate(messages)]
@@ -146,7 +148,7 @@ class _User(Audience):
             if message.tool_calls:
                 self._confirm()
             else:
-                self._guard(name)
+                self._guard(name, is_finished=True)
             for call in message.tool_calls:
                 key = digest(f"{name} {call['id']}")
                 self._calls.begin(call["id"], call["name"], call["args"], key)
@@ -159,10 +161,12 @@ class _User(Audience):
         if text or reasoning or name in self._in_state:
             self._texts.setdefault(name, []).append(text)
 
-    def _guard(self, name: str) -> None:
+    def _guard(self, name: str, *, is_finished: bool) -> None:
         if name in self._texts and name not in self._guarded:
             self._guarded.add(name)
             mark(self._ctx._run, "guard", key=digest(name))
+        if name in self._texts and is_finished:
+            mark(self._ctx._run, "finish", key=digest(name))
 
     def _confirm(self) -> None:
         while self._undecided:

@@ -168,7 +168,9 @@ def shown(turn: Exchange) -> tuple[Part, ...]:
 
 
 def _extends(old: Part, new: Part) -> bool:
-    if (old.id, old.kind, old.name, old.in_browser) != (new.id, new.kind, new.name, new.in_browser):
+    if (old.id, old.kind, old.in_browser) != (new.id, new.kind, new.in_browser):
+        return False
+    if old.name != new.name and old.kind not in _STREAMED:  # a client gets no name for text
         return False
     if old.has_ended:
         return old.kind == "data" or old == new
