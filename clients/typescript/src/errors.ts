@@ -1,6 +1,7 @@
 /** The errors that the SDK throws. */
 
 import { inspect } from "node:util";
+import { masked } from "./masking.js";
 
 /** The cluster rejected a request, or could not be reached. */
 export class CoordError extends Error {
@@ -151,11 +152,11 @@ function withoutCauses(error: unknown, isCause: boolean): Failure {
     // A cause is often a response, whose nested request holds credentials.
     const message =
       typeof error === "string" ? error : inspect(error, isCause ? { depth: 0, breakLength: Infinity } : {});
-    return { types: ["Error"], message: message.slice(0, limit), stack: "", details: {} };
+    return { types: ["Error"], message: masked(message).slice(0, limit), stack: "", details: {} };
   }
   const details: Failure["details"] = {};
   for (const [name, value] of Object.entries(error).slice(0, 32) as [string, unknown][]) {
-    if (typeof value === "string" && name !== "name") details[name] = value.slice(0, limit);
+    if (typeof value === "string" && name !== "name") details[name] = masked(value).slice(0, limit);
     else if (typeof value === "boolean" || Number.isFinite(value)) details[name] = value as boolean | number;
   }
   const own = error instanceof StepError ? error.type : error.name === "Error" ? error.constructor.name : error.name;
@@ -164,8 +165,8 @@ function withoutCauses(error: unknown, isCause: boolean): Failure {
   const { message, stack } = error as { message: unknown; stack: unknown };
   return {
     types: rebuilt < 0 ? [own] : [own, `coord:${rebuilt}`],
-    message: String(message).slice(0, limit),
-    stack: (/\n +at [^]*/.exec(String(stack))?.[0] ?? "").slice(0, limit),
+    message: masked(String(message)).slice(0, limit),
+    stack: (/\n +at [^]*/.exec(masked(String(stack)))?.[0] ?? "").slice(0, limit),
     details,
   };
 }

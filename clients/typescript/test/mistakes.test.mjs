@@ -215,3 +215,31 @@ describe("handlers", { concurrency: true }, () => {
     assert.equal(await result(() => "served", { queue: undefined }), "served");
   });
 });
+
+describe("a secret of the environment", () => {
+  const token = (process.env.SHOP_TOKEN = "made-up/7f3a9c2e51d04b86=");
+  const key = (process.env.PUBLISHABLE_KEY = "made-up-0123456789-public");
+  const url = (process.env.TOKEN_URL = "https://login.example/oauth2/token");
+  process.env.AGENTNODE_PUBLIC_VARIABLES = "OTHER,PUBLISHABLE_KEY";
+
+  it("is masked in a step's error, in the first execution as in a replay", async () => {
+    const seen = [];
+    await result(async (ctx, n) => {
+      const error = await ctx
+        .step("fetch", () => {
+          throw Object.assign(new Error(`${url}?key=${encodeURIComponent(token)}`, { cause: token }), { token, key });
+        })
+        .catch((caught) => caught);
+      seen.push([error.message, error.cause.message, error.details.token, error.details.key]);
+      await ctx.step("alert", nothing);
+      crash(n);
+    });
+    const masked = [`${url}?key=[secret SHOP_TOKEN]`, "[secret SHOP_TOKEN]", "[secret SHOP_TOKEN]", key];
+    assert.deepEqual(seen, [masked, masked]);
+  });
+
+  it("is masked in a task's error", async () => {
+    const failed = result(() => Promise.reject(new Error(`bad ${token}`)), { maxAttempts: 1 });
+    await assert.rejects(failed, /Error: bad \[secret SHOP_TOKEN\]/);
+  });
+});
