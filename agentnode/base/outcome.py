@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import cast
 
 import coord.client
+from agentnode.base.masking import masked
 from agentnode.base.mistakes import rate_limit_hint
 from agentnode.base.outage import outage_delay_ms
 from agentnode.base.prerequisites import NOTHING, Prerequisites
@@ -252,8 +253,9 @@ def _type_name(error: BaseException) -> str:
 
 
 def bounded(text: str, limit: int = MAX_ERROR_BYTES) -> str:
-    """Return at most `limit` bytes of UTF-8 of this text, without cutting a character."""
-    data = text[: limit + 1].encode("utf-8", "replace")
+    """Return at most `limit` bytes of UTF-8 of this text, without cutting a character. Secrets are
+    masked first, because a part of one could not be recognized later."""
+    data = masked(text)[: limit + 1].encode("utf-8", "replace")
     if len(data) <= limit:
         return data.decode()
     return data[: limit - 3].decode("utf-8", "ignore") + "..."

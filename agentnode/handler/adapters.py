@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from itertools import islice
 from typing import Any, NoReturn
 
+from agentnode.base.masking import masked
 from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.base.scripts import current_module as current_module  # noqa: PLC0414
 from agentnode.base.services import Observation
@@ -217,6 +218,11 @@ def start_command(ctx: BaseContext, command: str | Sequence[str], **options: Any
     the frameworks' own backends, a timeout kills it without a grace period."""
     words = ["/bin/sh", "-c", command] if isinstance(command, str) else command
     return Command(ctx._held, [*map(os.fsdecode, words)], grace_s=0, **options)
+
+
+def masked_output(ctx: BaseContext, text: str) -> str:
+    """Return the output of `start_command` as a model may see it. See `Run.is_spared`."""
+    return text if ctx._run.is_spared else masked(text)
 
 
 def record_commands(key_of: Callable[[object], str | None]) -> None:

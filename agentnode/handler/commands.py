@@ -8,14 +8,17 @@ import shlex
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from pydantic import SecretStr
+from pydantic_core import SchemaSerializer, core_schema
 
 from agentnode.base.durations import Duration, to_ms
+from agentnode.base.masking import Masks, masked
 from agentnode.base.work.activity import current_work
 from agentnode.base.work.commands import Command
 from agentnode.errors import PermanentError
+from agentnode.handler.command_output import WholeStream, excerpt, stream_text
 from agentnode.replay.execution.run import Run
 from agentnode.replay.execution.scope import current_step
 from agentnode.replay.journal.inputs.capture import with_input
@@ -30,28 +33,75 @@ _KEPT_CHARS: Final = 5_000  # of each stream in an exception, which must fit int
 _SHOWN_CHARS: Final = 1_000
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False, repr=False)
 class ExecResult:
-    """The result of `ctx.exec`. `returncode` is negative if a signal ended the command."""
+    """The result of `ctx.exec`. `returncode` is negative if a signal ended the command.
+
+    Reading `stdout` or `stderr` raises PermanentError if that stream exceeded 1 MiB, or contained a
+    secret of the worker's environment."""
 
     returncode: int
     stdout: str
     stderr: str
 
+    if not TYPE_CHECKING:
+        stdout, stderr = WholeStream(), WholeStream()
+        # Storing a result does not count as reading its output.
+        __pydantic_serializer__ = SchemaSerializer(
+            core_schema.any_schema(
+                serialization=core_schema.plain_serializer_function_ser_schema(vars)
+            )
+        )
 
-class CommandFailedError(subprocess.CalledProcessError):
+    @property
+    def stdout_excerpt(self) -> str:
+        """`stdout` with its secrets masked, and without its middle if it exceeds 1 MiB."""
+        return excerpt(self, "stdout")
+
+    @property
+    def stderr_excerpt(self) -> str:
+        """The same for `stderr`."""
+        return excerpt(self, "stderr")
+
+    def __eq__(self, other: object) -> bool:
+        return vars(self) == vars(other) if type(other) is type(self) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(frozenset(vars(self).items()))
+
+    def __repr__(self) -> str:
+        return f"ExecResult({', '.join(f'{name}={one!r}' for name, one in vars(self).items())})"
+
+
+class _WithOutput:
+    """The streams of an exception. In `subprocess`, `stdout` is an alias of `output`."""
+
+    output: Any = WholeStream()
+    stderr: Any = WholeStream()
+
+    @property
+    def stdout_excerpt(self) -> str:
+        return excerpt(self, "output")
+
+    @property
+    def stderr_excerpt(self) -> str:
+        return excerpt(self, "stderr")
+
+
+class CommandFailedError(_WithOutput, subprocess.CalledProcessError):
     def __str__(self) -> str:
         return _described(self, f"exited with code {self.returncode}")
 
 
-class CommandTimeoutError(subprocess.TimeoutExpired, TimeoutError):
+class CommandTimeoutError(_WithOutput, subprocess.TimeoutExpired, TimeoutError):
     def __str__(self) -> str:
         return _described(self, f"timed out after {self.timeout * 1_000:.0f} ms")
 
 
 def _described(error: CommandFailedError | CommandTimeoutError, what: str) -> str:
     """Summaries show only the first line, so that has the end of the output too."""
-    streams = [str(one).strip()[-_SHOWN_CHARS:] for one in (error.output, error.stderr) if one]
+    kept = error.stdout_excerpt, error.stderr_excerpt
+    streams = [one.strip()[-_SHOWN_CHARS:] for one in kept if one]
     lines = "\n".join(streams).splitlines()
     summary = ": ".join([f"the command {error.cmd[:200]!r} {what}", *lines[-1:]])
     return "\n".join([summary, *lines]) if len(lines) > 1 else summary
@@ -107,10 +157,12 @@ class Execution:
         def exec(**_: object) -> ExecResult:  # noqa: A001 - the name in journals
             return perform()  # type: ignore[return-value]  # a step awaits what it returns
 
-        shown = {"command": self._line, "cwd": self._cwd}
+        def shown() -> dict[str, Any]:
+            return {"command": masked(self._line), "cwd": self._cwd}
+
         stdin = hashlib.sha256(portable_bytes(self._input)).hexdigest()
         data = {"command": self._words, "cwd": self._cwd, "env": self._env_digest(), "input": stdin}
-        return with_input(exec, "exec", shown.copy), {**data, "check": self._check}
+        return with_input(exec, "exec", shown), {**data, "check": self._check}
 
     def _env_digest(self) -> str:
         """Leave out what may differ between workers: secrets, and inherited values."""
@@ -145,14 +197,20 @@ class Execution:
             raise
 
     def _result(self, command: Command) -> ExecResult:
-        result = ExecResult(command.returncode, str(command.stdout), str(command.stderr))
-        line = self._line[:_KEPT_CHARS]
-        stdout, stderr = result.stdout[-_KEPT_CHARS:], result.stderr[-_KEPT_CHARS:]
-        if command.timed_out:
-            raise CommandTimeoutError(line, self._timeout_s or 0, stdout, stderr)
-        if self._check and result.returncode:
-            raise CommandFailedError(result.returncode, line, stdout, stderr)
-        return result
+        masks, is_spared = Masks(), self._run.is_spared
+        streams = command.stdout, command.stderr
+        if command.timed_out or (self._check and command.returncode):
+            line = masks.apply(self._line)[:_KEPT_CHARS]
+            stdout, stderr = (
+                stream_text(one, masks, last_chars=_KEPT_CHARS, is_spared=is_spared)
+                for one in streams
+            )
+            if command.timed_out:
+                raise CommandTimeoutError(line, self._timeout_s or 0, stdout, stderr)
+            raise CommandFailedError(command.returncode, line, stdout, stderr)
+        # A spared run would take masked output for the real one.
+        texts = (str(one) if is_spared else stream_text(one, masks) for one in streams)
+        return ExecResult(command.returncode, *texts)
 
 
 def _require(is_valid: object, name: str, expected: str) -> None:

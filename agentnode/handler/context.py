@@ -657,8 +657,8 @@ class TaskContext(BaseContext):
         a crash. What it leaves in the background lives until the run leaves the worker.
 
         `env` replaces the worker's environment, as in `subprocess`, and is never stored. `input` is
-        sent to standard input. Output is decoded as UTF-8, and a stream over 1 MiB loses its
-        middle.
+        sent to standard input. Output is decoded as UTF-8. Of a stream that exceeds 1 MiB or
+        contains a secret of the worker, only an excerpt can be read: see `ExecResult`.
 
         Raises TimeoutError after `timeout_ms`, and OSError if the command cannot start. With
         `check`, raises `subprocess.CalledProcessError` unless the exit code is 0.

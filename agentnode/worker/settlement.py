@@ -19,6 +19,7 @@ from functools import partial
 from typing import Any, cast
 
 from agentnode.base.held import LOST_REASONS, SIGNALLED, CancelReason, HeldTask, Loss
+from agentnode.base.masking import masked
 from agentnode.base.outcome import (
     Done,
     Failed,
@@ -198,10 +199,11 @@ class Settlement:
         )
 
     async def _report_failure(self, held: HeldTask, failed: Failed) -> Ending:
+        error = masked(failed.error)
         fail = partial(
             self._tasks.fail,
             held.claim,
-            failed.error,
+            error,
             retryable=failed.retryable,
             retry_after_ms=failed.retry_after_ms,
         )
@@ -214,7 +216,7 @@ class Settlement:
         return _refused(refusal) or Ending(
             "task failed",
             logging.WARNING if failed.retryable else logging.ERROR,
-            {"error": failed.error, "retryable": failed.retryable, **free},
+            {"error": error, "retryable": failed.retryable, **free},
         )
 
     async def _store_last_checkpoint(self, held: HeldTask) -> None:

@@ -30,7 +30,7 @@ from agentnode.workspace.recovery import (
     with_parents,
 )
 from agentnode.workspace.relocating import relocate
-from agentnode.workspace.stored_secrets import warn_of_secrets
+from agentnode.workspace.stored_secrets import without_secrets
 from coord.client.blobs.chunks import off_loop
 from coord.client.files.commits import Commit, Member
 from coord.client.files.directory import Directory
@@ -287,9 +287,14 @@ class Workspace:
         """Store the changes of the last scan, or `only` some, and take back the `undone` paths.
         If `confirm` raises, the next scan finds the changes again."""
 
-        def store() -> Awaitable[Tree]:
+        async def store() -> Tree:
             chosen = {path: one for path, one in changes.items() if only is None or path in only}
-            return self._directory.save(self.blobs, chosen)
+            try:
+                chosen = await without_secrets(self._run, self.root, self.tree, chosen, undone)
+            except FilesError:
+                confirm()  # a running step may yet remove the secret
+                raise
+            return await self._directory.save(self.blobs, chosen)
 
         shown, tree = self._directory.tree, None
         try:
@@ -311,7 +316,6 @@ class Workspace:
         self._directory.tree = shown
         confirm()
         self._directory.tree, self.background.changes = tree, {}
-        await warn_of_secrets(self._run, self.root, self.tree, changes)
         if undone:
             back = with_parents(undoing(self.tree, tree, undone.__contains__), tree, self.tree)
             tree = await self.insist(partial(derive_tree, self.blobs, tree, back))

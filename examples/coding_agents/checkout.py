@@ -24,7 +24,7 @@ async def git(ctx: Context, root: Path, *arguments: str) -> str:
     }
     done = await ctx.exec(["git", *arguments], cwd=root / "repo", env=env)
     if done.returncode:
-        output = (done.stdout + done.stderr).strip()[-5_000:]
+        output = (done.stdout_excerpt + done.stderr_excerpt).strip()[-5_000:]
         raise GitError(f"git {arguments[0]} failed: {output}")
     return done.stdout.strip()
 

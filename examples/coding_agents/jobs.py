@@ -231,7 +231,7 @@ async def update_and_test(ctx: Context, root: Path, job: Job) -> str | Problem:
     finally:
         await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
     if tests.returncode:
-        output = (tests.stdout + tests.stderr)[-5_000:]
+        output = (tests.stdout_excerpt + tests.stderr_excerpt)[-5_000:]
         return Problem(f"Fix the tests, which fail in a fresh clone: {job.test}\n{output}")
     return await git(ctx, root, "rev-parse", "HEAD")
 

@@ -96,12 +96,11 @@ async def agent_process(
     async def run(folder: str, stdin: asyncio.StreamWriter) -> None:
         redirected = ["sh", "-c", 'exec "$@" < "$0/stdin" > "$0/stdout"', folder, *command]
         done = await ctx.exec(redirected, cwd=root / "repo", env=env)
+        log = done.stderr_excerpt.strip()[-1_000:]
         if done.returncode in (126, 127):  # the shell's codes for a command that cannot start
-            raise PermanentError(f"install {command[0]} on the worker: {done.stderr.strip()}")
+            raise PermanentError(f"install {command[0]} on the worker: {log}")
         if not stdin.is_closing():
-            raise RuntimeError(
-                f"{agent} exited with code {done.returncode}: {done.stderr[-1_000:]}"
-            )
+            raise RuntimeError(f"{agent} exited with code {done.returncode}: {log}")
 
     async with _named_pipes() as (folder, stdin, stdout):
         process = tasks.create_task(run(folder, stdin))

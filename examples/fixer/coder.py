@@ -73,7 +73,7 @@ def shell(root: Path, command: str) -> str:
         done = _context().exec(command, cwd=root, env=_environment(), timeout_ms=limit)
     except TimeoutError:
         return f"the command timed out after {COMMAND_MINUTES} minutes"
-    output, half = done.stdout + done.stderr, MAX_OUTPUT_CHARS // 2
+    output, half = done.stdout_excerpt + done.stderr_excerpt, MAX_OUTPUT_CHARS // 2
     if len(output) > MAX_OUTPUT_CHARS:
         output = f"{output[:half]}\n[output truncated]\n{output[-half:]}"
     return f"exit code {done.returncode}\n{output}"
@@ -127,7 +127,7 @@ def deliver(root: Path, destination: str) -> None:
 def _git(root: Path, *arguments: str, env: dict[str, str] | None = None) -> str:
     done = _context().exec(["git", *arguments], cwd=root, env=env or _environment())
     if done.returncode:
-        raise PermanentError(f"git {arguments[0]} failed: {done.stderr.strip()}")
+        raise PermanentError(f"git {arguments[0]} failed: {done.stderr_excerpt.strip()}")
     return done.stdout
 
 

@@ -553,10 +553,13 @@ class DurableCall:
             return
         if self._files is not None:
             await self._files.failed(error)
-        item = self._run.journal.inputs.attach(self._run.exception(self._slot, error), self._input)
+        item, seen = self._run.exception(self._call, self._slot, error)
+        item = self._run.journal.inputs.attach(item, self._input)
         changes = self._given.changes(self._slot) if self._given else ()
         await self._submit_outcome([*changes, item], self._run.learn).wait()
-        self._run.raising(self._slot, error)
+        self._run.raising(self._slot, seen)
+        if seen is not error:
+            raise seen
 
     # ---- waits
 

@@ -309,9 +309,11 @@ class BlockingCall:
             return
         if self._files is not None:
             self._on_loop(self._files.failed(error))
-        item = run.journal.inputs.attach(run.exception(self._slot, error), self._input)
-        self._on_loop(self._note(*self._changes(), item))
-        run.raising(self._slot, error)
+        item, seen = run.exception(self._call, self._slot, error)
+        self._on_loop(self._note(*self._changes(), run.journal.inputs.attach(item, self._input)))
+        run.raising(self._slot, seen)
+        if seen is not error:
+            raise seen
 
     async def _note(self, *items: JournalWrite) -> None:
         self._run.learn(await self._write(*items))

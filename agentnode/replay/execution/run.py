@@ -14,6 +14,7 @@ from typing import Any, Final, NoReturn
 
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.limits import note_step
+from agentnode.base.masking import Masks
 from agentnode.base.outcome import (
     CLUSTER_FULL,
     Done,
@@ -53,6 +54,7 @@ from agentnode.replay.journal.effects import Effects
 from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.idempotency import IdempotencyKeys
 from agentnode.replay.journal.lease_paths import Directories
+from agentnode.replay.journal.masked_exceptions import mask_in_place, masked_record
 from agentnode.replay.journal.outcomes import is_mismatch
 from agentnode.replay.journal.project_paths import ProjectPaths, project_paths
 from agentnode.replay.journal.reads import SKIPPED_EFFECT, Reads
@@ -522,12 +524,24 @@ class Run:
     def elapsed_ms(self) -> int:
         return round((clock.now_s() - self._began_s) * 1_000)
 
-    def exception(self, slot: Slot, error: BaseException) -> JournalWrite:
-        """Return the item that records an exception. It names the failures that led to it, as of a
-        nested step, so that they are dropped together."""
+    def exception(
+        self, call: Call, slot: Slot, error: BaseException
+    ) -> tuple[JournalWrite, BaseException]:
+        """Return the item that records an exception, and the exception that the handler must get.
+        The item names the failures that led to it, as of a nested step, so that they are dropped
+        together.
+
+        If a secret cannot be masked in place, the handler gets the exception as a replay would.
+        That may lack objects which the code of a spared run uses, so such a run keeps its own."""
         causes = self.rules.failures.causes_of(slot, error)
-        content = {**exceptions.record_of(error), "caused_by": causes}
-        return self.raised.failure(slot, Note.FAILED, content)
+        if masks := Masks():
+            mask_in_place(error, masks)
+        record = exceptions.record_of(error)
+        if masks and not self.is_spared and (safe := masked_record(record, masks)) != record:
+            record, frames = json.loads(json.dumps(safe)), error.__traceback__
+            error = exceptions.rebuild(record, str(call), self.lost).with_traceback(frames)
+            error.__suppress_context__ = True
+        return self.raised.failure(slot, Note.FAILED, {**record, "caused_by": causes}), error
 
     def learn(self, written: Written) -> None:
         """Add a note that was just written to the history."""

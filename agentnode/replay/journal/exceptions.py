@@ -55,16 +55,21 @@ def _header(error: BaseException) -> dict[str, Any]:
     return {"types": [*dict.fromkeys(names)], "message": text_of(error)}
 
 
-def _record(error: BaseException, left: list[int]) -> dict[str, Any]:
-    left[0] -= 1
+def attributes_of(error: BaseException) -> dict[str, Any]:
+    """Return the attributes that an exception stores."""
     attributes = dict(vars(error))
     for kind, names in _BUILT_IN.items():
         if isinstance(error, kind):
             attributes |= {one: v for one in names if (v := getattr(error, one, None)) is not None}
+    return attributes
+
+
+def _record(error: BaseException, left: list[int]) -> dict[str, Any]:
+    left[0] -= 1
     found = {
         **_header(error),
         "args": [snapshot(one) for one in error.args[:_MAX_ARGUMENTS]],
-        "attributes": {name: snapshot(one) for name, one in attributes.items()},
+        "attributes": {name: snapshot(one) for name, one in attributes_of(error).items()},
     }
     if isinstance(error, BaseExceptionGroup):
         found["message"], found["args"] = error.message, [error.message]

@@ -118,5 +118,7 @@ def parts_of(value: Any) -> Iterable[tuple[object, object]]:
     if isinstance(value, pydantic.BaseModel):
         return value
     if is_record(value):
-        return [(one.name, getattr(value, one.name, None)) for one in dataclasses.fields(value)]
+        own = getattr(value, "__dict__", {})  # a descriptor may refuse to be read
+        names = [one.name for one in dataclasses.fields(value)]
+        return [(one, own[one] if one in own else getattr(value, one, None)) for one in names]
     return ()

@@ -18,7 +18,7 @@ from types import FunctionType, MethodType, SimpleNamespace
 from typing import Any
 
 from agentnode import AsyncTaskContext
-from agentnode.handler.adapters import start_command
+from agentnode.handler.adapters import masked_output, start_command
 from coord.common.advice import command_line
 from coord.integrations.frameworks import FrameworkError
 
@@ -77,7 +77,8 @@ def _run(ctx: AsyncTaskContext, cancelled: Future[None], line: str, **options: A
     errors = "replace" if command.timed_out else options.get("errors")  # it may split a character
     encoding = io.text_encoding(options.get("encoding"))
     streams = (io.BytesIO(bytes(one)) for one in (command.stdout, command.stderr))
-    stdout, stderr = (io.TextIOWrapper(one, encoding, errors).read() for one in streams)
+    texts = (io.TextIOWrapper(one, encoding, errors).read() for one in streams)
+    stdout, stderr = (masked_output(ctx, one) for one in texts)
     if command.timed_out:
         raise subprocess.TimeoutExpired(line, options["timeout"], stdout, stderr)
     return subprocess.CompletedProcess(line, command.returncode, stdout, stderr)

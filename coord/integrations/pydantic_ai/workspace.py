@@ -22,7 +22,7 @@ from pydantic_ai.workspaces import (
 )
 
 from agentnode import PermanentError, current_context
-from agentnode.handler.adapters import moved, open_workspaces, start_command
+from agentnode.handler.adapters import masked_output, moved, open_workspaces, start_command
 from coord.integrations.frameworks import FrameworkError, requires
 
 _PROVIDER: Final = "coord"
@@ -154,7 +154,7 @@ class _Backend(LocalWorkspaceBackend):
                 timeout_s, *output, error=TimeoutError(), denial=None, child_denial=None
             )
         await self.working_dir()  # raises if the command has deleted it
-        stdout, stderr = (one.decode(errors="replace") for one in output)
+        stdout, stderr = (masked_output(ctx, one.decode(errors="replace")) for one in output)
         return CommandResult(exit_code=code, stdout=stdout, stderr=stderr)
 
     working_dir = _operation(LocalWorkspaceBackend.working_dir)

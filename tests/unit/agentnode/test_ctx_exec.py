@@ -9,10 +9,12 @@ import traceback
 from pathlib import Path
 
 import pytest
-from pydantic import SecretStr
+from pydantic import BaseModel, SecretStr
 
 from agentnode import Agent, Context, ExecResult, PermanentError, TaskContext, current_context
+from agentnode.base.values import ValueType
 from coord.testing import explore
+from tests.support.strict import claiming_as_last_release
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")]
 
@@ -158,10 +160,68 @@ async def test_long_output_keeps_both_ends(cluster, agent):
     async def job(ctx: Context) -> str:
         result = await ctx.exec("echo first; head -c 50000000 /dev/zero; echo last")
         await ctx.sleep(60_000)
-        return result.stdout.replace("\0", "")
+        with pytest.raises(PermanentError, match=r"50,000,011 bytes.*stdout_excerpt"):
+            _ = result.stdout
+        return result.stderr + result.stdout_excerpt.replace("\0", "")
 
     omitted = 50_000_011 - 2**20
     assert await run(cluster, agent, job) == f"first\n\n[... {omitted} bytes omitted ...]\nlast\n"
+
+
+class Build(BaseModel):
+    result: ExecResult
+
+
+async def build() -> Build:
+    return Build(result=await current_context().exec("seq 300000; echo done >&2"))
+
+
+def last_line(result: ExecResult) -> str:
+    return result.stdout_excerpt.split()[-1]
+
+
+async def test_a_long_log_is_passed_on_without_being_read(cluster, agent):
+    @agent.task()
+    async def job(ctx: Context) -> ExecResult:
+        result = (await ctx.step(build)).result
+        assert await ctx.step(last_line, result) == "300000"
+        await ctx.sleep(60_000)
+        return result
+
+    result = await run(cluster, agent, job)
+    assert (result.returncode, result.stderr, last_line(result)) == (0, "done\n", "300000")
+    with pytest.raises(PermanentError, match="stdout is incomplete"):
+        _ = result.stdout
+
+
+async def test_the_output_in_an_exception_is_whole_or_an_error(cluster, agent):
+    @agent.task()
+    async def job(ctx: Context) -> list[str]:
+        with pytest.raises(subprocess.CalledProcessError, match="code 1: why") as caught:
+            await ctx.exec("seq 9999; echo why >&2; false", check=True)
+        await ctx.sleep(60_000)
+        with pytest.raises(PermanentError, match="last 5,000 characters"):
+            _ = caught.value.stdout
+        return [caught.value.stdout_excerpt[-5:], caught.value.stderr]
+
+    assert await run(cluster, agent, job) == ["9999\n", "why\n"]
+
+
+async def test_a_spared_run_reads_long_output_as_before(cluster, agent):
+    @agent.task()
+    async def job(ctx: Context) -> bool:
+        return "bytes omitted" in (await ctx.exec(["seq", "300000"])).stdout
+
+    with claiming_as_last_release():
+        assert await run(cluster, agent, job)
+
+
+def test_a_result_is_stored_as_in_earlier_releases():
+    """The fingerprint identifies the call of a child that returns this type."""
+    kind = ValueType(ExecResult)
+    data = b'{"returncode":0,"stdout":"a\\n[... 5 bytes omitted ...]\\nb","stderr":""}'
+    assert kind.read(data).stdout == "a\n[... 5 bytes omitted ...]\nb"
+    assert (kind.write(kind.read(data)), kind.fingerprint) == (data, "3cd26a514a02f3bb")
 
 
 async def test_the_explorer_runs_commands_and_threads_under_a_lock(agent):
