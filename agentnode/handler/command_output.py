@@ -11,7 +11,7 @@ from agentnode.base.masking import PUBLIC_VARIABLE, Masks
 from agentnode.base.work.commands import Output
 from agentnode.errors import PermanentError
 
-_NOTICE: Final = "[ctx.exec: this output is incomplete, because "  # it is stored: never change it
+_NOTICE: Final = "[COORD_INCOMPLETE_OUTPUT:"  # a code in stored data, followed by the reason
 
 
 def stream_text(
@@ -28,7 +28,7 @@ def stream_text(
         reasons.append(f"an exception keeps only its last {last_chars:,} characters")
     elif output.omitted:
         reasons.append(f"it has {output.total:,} bytes, of which the middle was dropped")
-    return f"{_NOTICE}{' and '.join(reasons)}]\n{text}" if reasons and not is_spared else text
+    return f"{_NOTICE} {' and '.join(reasons)}]\n{text}" if reasons and not is_spared else text
 
 
 def _split(stored: Any) -> tuple[str, Any]:
@@ -36,7 +36,7 @@ def _split(stored: Any) -> tuple[str, Any]:
     if not (isinstance(stored, str) and stored.startswith(_NOTICE)):
         return "", stored
     reason, _, text = stored.removeprefix(_NOTICE).partition("]\n")
-    return reason, text
+    return reason.strip(), text
 
 
 def excerpt(owner: object, attribute: str) -> str:

@@ -18,7 +18,13 @@ import pytest
 from acp import RequestError, schema
 from starlette.responses import Response
 
-from agentnode import OutputChunk, PermanentError, SideEffectNotDoneError, TaskFailedError
+from agentnode import (
+    ExecResult,
+    OutputChunk,
+    PermanentError,
+    SideEffectNotDoneError,
+    TaskFailedError,
+)
 from coord.cli.exits import CommandError
 from coord.testing import LocalCluster
 from examples.coding_agents import __main__ as command
@@ -117,7 +123,7 @@ async def test_an_agent_that_cannot_load_its_session_is_an_error():
     ],
 )
 async def test_an_agent_exits_early(code, approved, error, words, tmp_path):
-    done = SimpleNamespace(returncode=code, stderr="why")
+    done = ExecResult(code, "", "why")
     ctx = SimpleNamespace(exec=AsyncMock(return_value=done))
     with pytest.raises(error, match=words):
         await turns.take_turn(ctx, tmp_path, "my-agent", Turn(), "Hi", approved)

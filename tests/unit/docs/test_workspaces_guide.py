@@ -85,7 +85,7 @@ async def test_a_resumed_run_has_its_token_and_its_server(guide, cluster, tmp_pa
                 "git credential fill", cwd=root, input="url=https://github.com\n"
             )
             found = await ctx.exec('grep -rl "$GIT_TOKEN" .', cwd=root)
-            return [await guide.fetch(ctx, root, port), asked.stdout, found.stdout]
+            return [await guide.fetch(ctx, root, port), asked.stdout_excerpt, found.stdout]
 
     monkeypatch.setenv("GIT_TOKEN", "a-token-of-the-worker")
     monkeypatch.setenv("no_proxy", "127.0.0.1")
@@ -93,7 +93,7 @@ async def test_a_resumed_run_has_its_token_and_its_server(guide, cluster, tmp_pa
     cluster.work(guide.agent)
     page, credentials, found = await (await browse.submit(free_port())).result()
     assert "server.log" in page
-    assert "password=a-token-of-the-worker" in credentials
+    assert "password=[secret GIT_TOKEN]" in credentials
     assert not found
 
 
