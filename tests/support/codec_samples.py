@@ -1541,9 +1541,10 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
 def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
-    forced = auth_pb2.PutUserRequest(force=True)
-    forced.MergeFrom(SAMPLES[K.PUT_USER][0])
-    first += [(K.PUT_USER, forced, replace(SAMPLES[K.PUT_USER][1], force=True))]
+    forced = auth_pb2.PutUserRequest()
+    forced.CopyFrom(SAMPLES[K.PUT_USER][0])
+    forced.name, forced.force = "bob", True
+    first += [(K.PUT_USER, forced, replace(SAMPLES[K.PUT_USER][1], name="bob", force=True))]
     first += [DECISION_SAMPLE]
     first += DECLARER_FIELDS
     holding = task_pb2.SubmitRequest(header=HEADER)
