@@ -33,7 +33,6 @@ PROGRAMS: Final = {
     "coord --help": ("-m", "coord.cli", "--help"),
     "import agentnode": ("-c", "import agentnode"),
     "application": ("-c", _APPLICATION),
-    "coord kv": ("-m", "coord.cli", "kv", "get", "--help"),
     "coord task": ("-m", "coord.cli", "task", "list", "--help"),
     "coord workflow": ("-m", "coord.cli", "workflow", "list", "--help"),
     "worker": ("-m", "agentnode", "run", "--help"),

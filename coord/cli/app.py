@@ -7,7 +7,6 @@ times as long as a short command.
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Mapping
 from importlib import import_module
 from typing import Annotated, Any
@@ -27,7 +26,7 @@ from coord.cli.common import (
 from coord.cli.exits import INTERRUPTED, REFUSED, USAGE, CommandError, explain
 from coord.common.terminal.entry import WrongUsageError, complain, run_app
 from coord.common.terminal.help import PlainGroup, write_options
-from coord.common.terminal.imports import import_lazily_in, without_collections
+from coord.common.terminal.imports import without_collections
 from coord.common.terminal.options import version_of
 from coord.common.terminal.text import os_reason
 from coord.node.recovery.errors import RecoveryError
@@ -61,8 +60,6 @@ class LazyCommands(PlainGroup):
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         """Return a command, or None if there is none of this name. Then all are imported, because
         the complaint suggests similar ones."""
-        if cmd_name == "kv" and "coord.client" not in sys.modules:
-            import_lazily_in("coord.client", "coord.cli.", "coord.common.terminal.")
         with without_collections():
             for name in (cmd_name,) if cmd_name in MODULES else MODULES:
                 if name not in self.commands:

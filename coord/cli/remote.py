@@ -9,7 +9,6 @@ from typing import Annotated, Any, Concatenate, ParamSpec, TypeVar
 
 import typer
 
-from coord.cli.client import Client
 from coord.cli.common import COMMON, DEFAULT_ENDPOINTS, Common
 from coord.cli.common import OutputOption as OutputOption  # noqa: PLC0414 - goes with output_of
 from coord.cli.exits import INTERRUPTED, UNREACHABLE, USAGE, CommandError, explain
@@ -18,6 +17,7 @@ from coord.cli.selectors import refuse_empty_selectors
 from coord.cli.task_ids import with_task_ids
 from coord.cli.unreachable import no_node_text
 from coord.cli.values import is_endpoint, text_argument
+from coord.client import Client
 from coord.client.embedded_store import store_for_command
 from coord.client.transport.errors import (
     CoordError,

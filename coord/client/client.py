@@ -125,9 +125,6 @@ class Client:
         self._core = ClientContext(
             caller, keeper, writer, timeout_ms, options.name, made_after_forks=forks()
         )
-        self._add_parts()
-
-    def _add_parts(self) -> None:
         self.tasks = Tasks(self._core)
         self.queues = Queues(self._core)
         self.workflows = Workflows(self._core)
@@ -205,28 +202,22 @@ class Client:
         ClientClosedError, or with OutcomeUnknownError if they may have taken effect. Closing again
         has no effect."""
         if not self._core.closed and self._core.made_after_forks == forks():
-            await self._stop_consumers()  # first, because it needs the session
+            await self.topics._stop_consumers()  # first, because it needs the session
         if self._core.closed:
             return
         self._core.closed = True
         if self._core.made_after_forks != forks():
             return  # everything belongs to the parent
         await self._core.caller.close()
-        await self._close_parts()
-        await self._core.keeper.close(end_session=self._end_session)
-        await self._discovery.close()
-        await asyncio.sleep(_LAST_EVENTS_S)
-
-    async def _stop_consumers(self) -> None:
-        await self.topics._stop_consumers()
-
-    async def _close_parts(self) -> None:
         await self.tasks._close()
         await self.topics._close()
         await self.journal._close()
         await self.locks._close()
         await self.kv._close()
         await self.leases._close()
+        await self._core.keeper.close(end_session=self._end_session)
+        await self._discovery.close()
+        await asyncio.sleep(_LAST_EVENTS_S)
 
     async def __aenter__(self) -> Client:
         self._core.check_usable()

@@ -20,7 +20,6 @@ UNWANTED = {
     "coord --help": {*SERVER, "grpc", "asyncio", "rich", "coord.client", "coord.cli.tasks"},
     "import agentnode": {*SERVER, "grpc", "asyncio", "pydantic", "importlib.metadata"},
     "application": {*SERVER, "typer"},
-    "coord kv": {*SERVER, "multiprocessing", "coord.client.tasks.tasks", "coord.client.workflows"},
     "coord task": {*SERVER, "agentnode", "structlog", "coord.cli.workflows.workflow"},
     "coord workflow": {*SERVER, "agentnode", "structlog", "coord.workflow.forms"},
     "worker": SERVER,

@@ -1,4 +1,4 @@
-"""Faster imports: lazy ones, and ones without garbage collection.
+"""Imports without garbage collection.
 
 Importing makes many objects that stay. The collector runs dozens of times meanwhile and finds
 nothing, which is a seventh of the time that a short command takes."""
@@ -9,21 +9,6 @@ import gc
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-
-
-def import_lazily_in(*prefixes: str) -> None:
-    """Make `from ... import` lazy in the modules with these prefixes, for the rest of the process.
-    Only short commands may do this, because a deferred import stalls the event loop. A plain
-    `import` stays eager, since it may be there for its side effect."""
-
-    def is_lazy(importer: str | None, imported: str, names: tuple[str, ...] | None) -> bool:
-        return bool(names) and (importer or "").startswith(prefixes)
-
-    # The filter also cancels `lazy` statements elsewhere, on which `concurrent.futures` relies.
-    import concurrent.futures  # noqa: F401
-
-    sys.set_lazy_imports_filter(is_lazy)
-    sys.set_lazy_imports("all")
 
 
 @contextmanager
