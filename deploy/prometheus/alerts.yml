@@ -367,6 +367,14 @@ groups:
           summary: "A subscription of topic {{ $labels.topic }} has dead letters or missed messages."
           runbook: docs/operations/alerts.md#coordmessagesunprocessed
 
+      - alert: CoordSubscriptionBehind
+        expr: max by (job, ns, topic, subscription) (coord_subscription_behind_seconds) > 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Subscription {{ $labels.subscription }} of topic {{ $labels.topic }} is more than a day behind."
+          runbook: docs/operations/alerts.md#coordsubscriptionbehind
+
       - alert: CoordEventsDropped
         expr: sum by (job, ns, queue) (increase(coord_queue_events_dropped_total[1h])) > 0
         labels: {severity: warning}

@@ -434,6 +434,15 @@ tests:
           - {labels: '{alertname="CoordMessagesUnprocessed", topic="dead"}', value: 1}
           - {labels: '{alertname="CoordMessagesUnprocessed", topic="slow"}', value: 1}
 
+  - name: CoordSubscriptionBehind names the subscription
+    interval: 1m
+    input_series:
+      - {series: 'coord_subscription_behind_seconds{job="c", instance="n1", topic="orders", subscription="bill"}', values: 90000x20}
+    promql_expr_test:
+      - expr: group by (alertname, topic, subscription) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="CoordSubscriptionBehind", topic="orders", subscription="bill"}', value: 1}]
+
   - name: CoordEventsDropped fires for one new drop
     interval: 1m
     input_series:

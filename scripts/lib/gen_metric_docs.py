@@ -71,7 +71,7 @@ def _columns(group: Group) -> list[Entry]:
         (
             one.name,
             one.kind,
-            ("ns", group.label, *(("state",) if one.states else ())),
+            (*group.labels, *(("state",) if one.states else ())),
             one.help
             + (f" States: {_code(one.states)}." if one.states else "")
             + _IN_OTHER[one.combine],  # type: ignore[index]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import asdict
 from typing import Annotated, Final
@@ -190,7 +191,7 @@ async def list_mailboxes(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000)
         ],
         "no mailboxes",
     )
-    _note_blocked({one.name.partition("/")[0]: one.blocked for one in found})
+    _note_blocked((one.name.partition("/")[0], one.blocked) for one in found)
     for one in found:
         if one.paused_task_id:
             resume = cited("coord task resume", one.paused_task_id)
@@ -264,11 +265,11 @@ async def agents(cli: Remote) -> None:
     else:
         rows = [(one.name, one.queue, one.type) for one in found]
         cli.out.table(("mailbox", "queue", "type"), rows, "no agents are registered")
-        _note_blocked({one.name: one.blocked for one in found})
+        _note_blocked((one.name, one.blocked) for one in found)
 
 
-def _note_blocked(reasons: dict[str, str]) -> None:
-    for name, reason in reasons.items():
+def _note_blocked(reasons: Iterable[tuple[str, str]]) -> None:
+    for name, reason in dict.fromkeys(reasons):
         if reason:
             note(f"agent {name!a} is blocked: {reason}")
 

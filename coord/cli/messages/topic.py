@@ -63,7 +63,8 @@ async def create(
     cli: Remote,
     topic: Topic,
     max_age_ms: Annotated[
-        int | None, _setting("--max-age-ms", "Remove older messages; 0 keeps them.", "7 days")
+        int | None,
+        _setting("--max-age-ms", "Remove older messages; 0 keeps them.", "7 days if finished"),
     ] = None,
     max_messages: Annotated[
         int | None, _setting("--max-messages", "Messages to keep; 0 is no limit.", "0")

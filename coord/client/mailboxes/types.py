@@ -49,7 +49,8 @@ class MailboxMessage:
 class MailboxInfo:
     """A mailbox: its `unread` messages and the age of the oldest, the number of suspended tasks
     `waiting` for it, the unfinished task of its agent or "", and the number of `dead_letters`.
-    `blocked` says why its agent may not run, or is "". If the agent is paused, `paused_task_id` is
+    `blocked` says why its agent may not run or why the mailbox is held, or is "".
+    If the agent is paused, `paused_task_id` is
     the task to resume."""
 
     name: str

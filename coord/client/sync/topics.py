@@ -49,12 +49,13 @@ class Topics:
     ) -> bool:
         """Create a topic and return True, or change the given settings of an existing one.
 
-        Retention removes the oldest messages beyond `max_age_ms` (default: 7 days), `max_messages`
-        or `max_bytes`, even if they are not acknowledged; 0 means no limit. With
-        `reject_when_full`, publishing fails at the last two limits instead. `drop_acknowledged`
-        removes messages once every subscription has finished with them. Message IDs are remembered
-        for `dedupe_ms` (default: 10 minutes, and the rest of a day if space allows). With
-        `expire_after_ms`, the topic is deleted that long after its latest message or `create`."""
+        Retention removes the oldest messages beyond `max_age_ms`, `max_messages` or `max_bytes`,
+        even if they are not acknowledged; 0 means no limit. Without `max_age_ms`, messages stay for
+        7 days, and longer while a subscription has not finished them. With `reject_when_full`,
+        publishing fails at the last two limits instead. `drop_acknowledged` removes messages once
+        every subscription has finished with them. Message IDs are remembered for `dedupe_ms`
+        (default: 10 minutes, and the rest of a day if space allows). With `expire_after_ms`, the
+        topic is deleted that long after its latest message or `create`."""
         return self._loop.run(
             self._inner.create(
                 topic,

@@ -366,6 +366,12 @@ ORPHANS_LEVEL: Final = 15
 """A child records that its parent awaits it, and pauses while that parent is dead."""
 KEPT_MAILBOXES_LEVEL: Final = 15
 """A mailbox with messages or an agent's state is deleted only by force."""
+HELD_MAILBOXES_LEVEL: Final = 15
+"""A mailbox is held if its agent fails after answering messages that its saved state lacks."""
+OVERDUE_MESSAGES_LEVEL: Final = 15
+"""A topic's default retention keeps the messages that a subscription has not finished."""
+LARGE_RESULTS_LEVEL: Final = 15
+"""The run history keeps results above 1 MiB."""
 FOLLOW_CODE_LEVEL: Final = 15
 """Schedules, rates and budgets follow what the connected workers declare."""
 CHECKED_BUDGETS_LEVEL: Final = 15

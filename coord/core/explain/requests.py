@@ -8,6 +8,7 @@ from typing import Final
 from coord.common.advice import command_line
 from coord.core.auth.grants import Grants
 from coord.core.explain.blockers import sees
+from coord.core.mailboxes.holding import why_held
 from coord.core.mailboxes.state import mailbox_tables
 from coord.core.scheduling.blockers import Blocker
 from coord.core.state import State
@@ -31,7 +32,10 @@ def awaited_agents(
         name, mailbox = request.mailbox[1], tables.mailboxes.get(request.mailbox)
         agent = None if mailbox is None else state.tasks.get(mailbox.instance)
         why = f"mailbox {name!a} owes it a reply"
-        if agent is None or agent.finished or not sees(caller, agent.queue):
+        if why_held(tables, request.mailbox):
+            when = f"an operator releases it: {command_line('coord mailbox list')}"
+            found[name] = Blocker("mailbox", name, "WAITING", f"{why}, but is held", when)
+        elif agent is None or agent.finished or not sees(caller, agent.queue):
             found[name] = Blocker("mailbox", name, "WAITING", why, "a task receives and replies")
         else:
             when = f"it replies: {command_line('coord task explain', agent.task_id)}"

@@ -100,6 +100,9 @@ def _check(state: State) -> None:
     for key, known in tables.topics.known_ids.items():
         if known.extended:
             expected.add_key(*extension_of_id(key, known))
+    for topic in tables.topics.topics.values():
+        if topic.overdue.messages:
+            expected.count_topic(*tables.topics.evictable(topic), 1)
     invariant(_derived(extensions) == _derived(expected), "indexes of extensions")
     marked = {task.serial for task in state.tasks.values() if task.extended}
     marked |= {one.serial for one in tables.flows.workflows.values() if one.extended_until_ms}
@@ -109,7 +112,7 @@ def _check(state: State) -> None:
 
 def _derived(extensions: Extensions) -> object:
     pools = {
-        scope: (list(one.serials), list(one.keys), one.tasks, one.size)
+        scope: (list(one.serials), list(one.keys), list(one.topics), one.tasks, one.size)
         for scope, one in extensions.pools.items()
     }
     members = {owner: list(serials) for owner, serials in extensions.members.items()}

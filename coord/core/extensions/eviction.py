@@ -1,7 +1,7 @@
 """The eviction of extended keys and runs from the scopes that are under pressure.
 
-Keys go first, so that a day's worth of them does not displace failed runs. Within each kind, the
-oldest goes first."""
+Keys go first, so that a day's worth of them does not displace failed runs. Overdue messages come
+next, so that a forgotten subscription does not either. Within each kind, the oldest goes first."""
 
 from __future__ import annotations
 
@@ -27,6 +27,7 @@ from coord.core.tasks.queues.quota import kept_tasks, taken_by
 from coord.core.tasks.retention import drop_extended_stone
 from coord.core.topics.lifecycle import forget_id
 from coord.core.topics.records import MESSAGE_ID_BYTES
+from coord.core.topics.retention import drop_overdue
 from coord.core.workflows.evaluation import engine
 from coord.core.workflows.lifecycle.instances import evict
 
@@ -48,6 +49,11 @@ def work(ctx: Context, tables: ExtensionTables, max_steps: int) -> int:
         while left > 0:
             left -= 1
             if _evict_keys(ctx, tables, scope):
+                continue
+            topics = extensions.pool(scope).topics
+            if len(topics) and _is_over_quota(ctx, tables, scope, by_keys=True):
+                left -= drop_overdue(ctx, tables.topics, topics.first()[1]) // _KEYS_A_STEP
+                left = _clean_up(ctx, tables, left)
                 continue
             if not len(extensions.pool(scope).serials) or not _is_over_quota(ctx, tables, scope):
                 extensions.pressure.remove(scope)
@@ -144,4 +150,4 @@ def used_bytes(ctx: Context, tables: ExtensionTables, scope: Scope) -> int:
     pool = tasks.extensions.pool
     message_ids = len(pool(MEMORY).keys) - len(pool(TASK_COUNT).keys)
     others = tasks.blobs.size + tasks.boards.size + message_ids * MESSAGE_ID_BYTES
-    return runs + others - ctx.refs.saved_bytes
+    return runs + others + pool(MEMORY).message_bytes - ctx.refs.saved_bytes

@@ -144,7 +144,8 @@ def _fork_point(
     )
 
 
-def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | Submitted:
+def fork_task(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | Submitted:
+    """Submit a fork. A refusal changes nothing."""
     source = tables.tasks.task_here(ctx, command.task_id)
     if source is None:
         return task_not_found(command.task_id)
@@ -372,7 +373,7 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
 
 FORK: Final = CommandSpec(
     ForkTask,
-    _fork,
+    fork_task,
     access=Access("coord.v1.Journal/Fork", _FORKS, task_id_in),
     validate=_validate_fork,
     settle=_settle_source,

@@ -12,7 +12,7 @@ from coord.core.base.limits import Limits
 from coord.core.base.refusal import Reason
 from coord.core.base.replies import ReplyKind
 from coord.core.domain import Chore, Domain, Follow
-from coord.core.mailboxes import receiving, requests, sending, settings, waking
+from coord.core.mailboxes import holding, receiving, requests, sending, settings, waking
 from coord.core.mailboxes.hooks import Hooks, delivery_lost
 from coord.core.mailboxes.instances import has_content
 from coord.core.mailboxes.invariants import check
@@ -32,6 +32,7 @@ def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> MailboxTables:
     tables.tasks.mail.hooks = Hooks(tables)
     tables.topics.listener = tables.topic_changed
     tables.topics.has_content = partial(has_content, tables)
+    tables.topics.end_hold = partial(holding.end_hold, tables)
     return tables
 
 

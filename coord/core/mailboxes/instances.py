@@ -6,6 +6,7 @@ state from which its turn began, and the messages of that turn become dead lette
 from __future__ import annotations
 
 from coord.core.base.context import Context
+from coord.core.base.levels import HELD_MAILBOXES_LEVEL
 from coord.core.base.names import Name
 from coord.core.mailboxes.pausing import inherit_pause
 from coord.core.mailboxes.requests import fail_request, short_error
@@ -18,6 +19,7 @@ from coord.core.mailboxes.turns import (
     has_acted,
     message_in,
     receipts,
+    replies,
     state_version,
 )
 from coord.core.tasks.labels import FORK_LABEL
@@ -130,6 +132,17 @@ def own_receipts(tables: MailboxTables, name: Name, taken: list[Receipt]) -> lis
     return [one for one in taken if subscription and one.subscription == subscription.id]
 
 
+def held_receipts(
+    ctx: Context, tables: MailboxTables, task: Task, own: list[Receipt]
+) -> list[Receipt]:
+    """Return the messages that hold the mailbox if this turn fails. If it has answered one, these
+    are all but an unanswered last one."""
+    answers = replies(tables, task) if own and ctx.level >= HELD_MAILBOXES_LEVEL else []
+    if not answers or answers[-1] < own[0].number:
+        return []
+    return own if answers[-1] > own[-1].number else own[:-1]
+
+
 def record_failure(
     ctx: Context, tables: MailboxTables, name: Name, task: Task, own: list[Receipt]
 ) -> None:
@@ -142,7 +155,8 @@ def record_failure(
     ending += " with side effects" if acted else ""
     last = f"{ending}: {error}" if error else ending
     earlier = f"{ending} after this message and before its next restart"
-    for receipt in own:
+    held = len(held_receipts(ctx, tables, task, own))
+    for position, receipt in enumerate(own):
         message = message_in(ctx, tables, task, receipt.entry)
         if subscription is not None and message is not None:
             text = last if receipt is own[-1] else earlier
@@ -156,4 +170,5 @@ def record_failure(
                 text,
                 task.serial,
                 acted,
+                position < held,
             )

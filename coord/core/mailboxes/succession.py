@@ -21,6 +21,7 @@ from coord.core.mailboxes.instances import (
     adopt,
     agent_of,
     current_version,
+    held_receipts,
     instance_of,
     is_fork,
     is_in_declared_queue,
@@ -118,6 +119,8 @@ def prepare_retry(ctx: Context, tables: MailboxTables, task: Task) -> bool:
         ctx.next_revision()
         return False
     subscription = tables.subscription(name)
+    if subscription is not None and subscription.progress and subscription.progress.held:
+        tasks.mail.news.append(name)  # for other receivers
     for one in _still_dead(tables, task, plan.letters):
         assert subscription is not None
         pending.finish(ctx, tables.topics, subscription, one.offset)
@@ -242,11 +245,14 @@ def admit_receiver(ctx: Context, tables: MailboxTables, name: Name, task: Task) 
 
 def follow_declaration(ctx: Context, tables: MailboxTables, name: Name, agent: Agent) -> None:
     """End an idle instance whose agent now has another queue or type, so that the next one starts
-    there. One that is pinned to a version stays with that version's workers."""
+    there. One that is pinned to a version stays with that version's workers, and one that has
+    answered a message stays until it has saved its state."""
     task, spec = tables.tasks.tasks.get(instance_of(tables, name)), agent.spec
     if task is None or (task.queue[1], task.type) == (spec.queue, spec.type):
         return
-    if not version_in(task.needs) and _is_idle(tables, name, task):
+    if version_in(task.needs) or not _is_idle(tables, name, task):
+        return
+    if not held_receipts(ctx, tables, task, own_receipts(tables, name, receipts(tables, task))):
         _retire(ctx, tables, task, f"its agent has moved to {spec.type!a} in queue {spec.queue!a}")
         tables.mailboxes.edit(name).misses = 0
         if ctx.level >= ADOPT_ON_MOVE_LEVEL:

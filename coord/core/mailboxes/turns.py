@@ -18,19 +18,23 @@ from coord.core.tasks.mail import mailbox_in, served_mailbox
 from coord.core.tasks.records import Task
 from coord.core.topics.records import Message
 
+TAKEN_OVER_BY: Final = "taken_over_by"
+"""In the detail of a copied message: the fork that is now responsible for it."""
+
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
 _OF_A_REPLY: Final = '{"delivered"'  # begins the detail of its entry
 _FREE_ENTRIES: Final = 16  # of a journal: the usual cost of ending a task covers them
 
 
 class Receipt(NamedTuple):
-    """A message that a task has taken. `subscription` is an ID."""
+    """A message that a task has taken. `subscription` is an ID, and `number` that of `entry`."""
 
     mailbox: str
     subscription: int
     offset: int
     headers: dict[str, str]
     entry: Entry
+    number: int
 
 
 def state_entry(tables: MailboxTables, task: Task) -> Entry | None:
@@ -53,24 +57,31 @@ def count_scan(ctx: Context, tables: MailboxTables, task: Task) -> None:
 
 
 def receipts(tables: MailboxTables, task: Task) -> list[Receipt]:
-    """Return the messages of the turn, without those that it has returned or a fork has copied."""
+    """Return the messages of the turn, without those that it has returned or a fork has copied,
+    unless the fork has taken them over."""
     serial, entries = task.serial, tables.journals.entries
     journal = tables.journals.journals.get(serial)
     if journal is None or not journal.has_messages:
         return []
-    waits = [entries[serial, number] for number in journal.waits.values()]
-    taken = [one for one in waits if one.detail and mailbox_in(one.signal) and one.token > serial]
+    waits = [(number, entries[serial, number]) for number in journal.waits.values()]
+    taken = [(number, one) for number, one in waits if one.detail and mailbox_in(one.signal)]
     if not taken:
         return []
     outcomes = {entries[serial, number].outcome for number in journal.steps.values()}
     found = []
-    for entry in taken:
-        mark = return_mark(entry.key)
-        if mark not in outcomes and ref_of(mark) not in outcomes:
-            about, mailbox = json.loads(entry.detail), mailbox_in(entry.signal)
-            headers = about.get("headers", {})
-            found.append(Receipt(mailbox, about["subscription"], about["offset"], headers, entry))
+    for number, entry in taken:
+        about, mark = json.loads(entry.detail), return_mark(entry.key)
+        is_own = entry.token > serial or about.get(TAKEN_OVER_BY) == serial
+        if is_own and mark not in outcomes and ref_of(mark) not in outcomes:
+            place = mailbox_in(entry.signal), about["subscription"], about["offset"]
+            found.append(Receipt(*place, about.get("headers", {}), entry, number))
     return found
+
+
+def replies(tables: MailboxTables, task: Task) -> list[int]:
+    """Return the numbers of the entries in which the turn has answered a message."""
+    steps = enumerate(tables.journals.entries.of(task.serial), 1)
+    return [number for number, entry in steps if entry.detail.startswith(_OF_A_REPLY)]
 
 
 def return_mark(received_as: str) -> bytes:
@@ -82,21 +93,24 @@ def has_acted(tables: MailboxTables, task: Task) -> bool:
     """Return whether the turn has an effect, a send, a board write, an approval, a child or a step
     with an idempotency key, which another instance would repeat. A reply does not count, because
     only the first is delivered."""
-    serial, entries = task.serial, tables.journals.entries
+    serial = task.serial
     children = tables.tasks.family.children.get(serial)
     if children is not None and children.last() > state_version(tables, task):
         return True
     journal = tables.journals.journals.get(serial)
-    if journal is None:
-        return False
-    if KEY_READ in journal.steps:
-        return True
-    if any(entries[serial, number].state != _NOT_DONE for number in journal.effects.values()):
+    return journal is not None and (KEY_READ in journal.steps or has_actions(tables, task))
+
+
+def has_actions(tables: MailboxTables, task: Task, after: int = 0) -> bool:
+    """Return whether a journal has an effect, or a command other than a reply, after an entry."""
+    serial, entries = task.serial, tables.journals.entries
+    journal = tables.journals.journals[serial]
+    if any(entries[serial, at].state != _NOT_DONE for at in journal.effects.values() if at > after):
         return True
     for key, number in journal.steps.items():
         step = entries[serial, number]
         is_command = step.detail and key != RESTART_KEY and not step.is_discarded
-        if is_command and not step.detail.startswith(_OF_A_REPLY):
+        if is_command and number > after and not step.detail.startswith(_OF_A_REPLY):
             return True
     return False
 

@@ -7,6 +7,7 @@ that has them evicted.
 
 The idempotency key of a purged task is extended in the same way, until a day after the task's end,
 and so is a message ID. Such a key has no row here, because its own row records the extension.
+The overdue messages of topics (`coord.core.topics.retention`) use spare capacity too.
 
 The methods here change only these tables, so they can be called in the middle of a transition.
 `coord.core.extensions` finds the members and evicts."""
@@ -79,15 +80,21 @@ class ExtendedKey(NamedTuple):
     message_id: str = ""
 
 
-class Pool:
-    """The extended runs and keys in one scope, and the tasks and bytes that their eviction
-    frees."""
+OverdueTopic = tuple[int, Name]
+"""The time of a topic's oldest message, which is overdue, and the topic's name."""
 
-    __slots__ = ("keys", "serials", "size", "tasks")
+
+class Pool:
+    """The extended runs and keys and the overdue messages in one scope, and the tasks and bytes
+    that their eviction frees."""
+
+    __slots__ = ("keys", "message_bytes", "serials", "size", "tasks", "topics")
 
     def __init__(self) -> None:
         self.keys: SortedKeys[ExtendedKey] = SortedKeys()
         self.serials: SortedKeys[int] = SortedKeys()
+        self.topics: SortedKeys[OverdueTopic] = SortedKeys()
+        self.message_bytes = 0  # of their rows
         self.tasks = 0
         self.size = 0
 
@@ -185,9 +192,24 @@ class Extensions:
             pool = self.pools[scope]
             pool.keys.remove(key)
             pool.size -= size
-            if not len(pool.keys) and not len(pool.serials):
+            if not len(pool.keys) and not len(pool.serials) and not len(pool.topics):
                 del self.pools[scope]
         self._arm_keys()
+
+    def count_topic(
+        self, topic: OverdueTopic, row_bytes: int, blob_bytes: int, on_disk: bool, change: int
+    ) -> None:
+        """Index the overdue messages of a topic (1), or undo that (-1)."""
+        scopes = (MEMORY, namespace_scope(topic[1][0]))
+        for scope in (*scopes, DISK) if on_disk else scopes:
+            pool = self.pools.get(scope)
+            if pool is None:
+                pool = self.pools[scope] = Pool()
+            (pool.topics.add if change > 0 else pool.topics.remove)(topic)
+            pool.message_bytes += change * row_bytes
+            pool.size += change * (row_bytes + blob_bytes)
+            if not len(pool.keys) and not len(pool.serials) and not len(pool.topics):
+                del self.pools[scope]
 
     def _arm_keys(self) -> None:
         keys = self.pool(MEMORY).keys
@@ -246,7 +268,7 @@ class Extensions:
             pool.size += change * (row.size if scope[0] == QUEUE else row.size + row.attached_size)
             if change > 0:
                 pool.serials.add(serial)
-            elif len(pool.serials) > 1 or len(pool.keys):
+            elif len(pool.serials) > 1 or len(pool.keys) or len(pool.topics):
                 pool.serials.remove(serial)
             else:
                 del self.pools[scope]

@@ -10,7 +10,7 @@ from coord.common.records import NamedTuple, dataclass
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_items, check_range, validate_name
 from coord.core.base.context import Context
-from coord.core.base.levels import KEPT_MAILBOXES_LEVEL, LASTING_KEYS_LEVEL
+from coord.core.base.levels import KEPT_MAILBOXES_LEVEL, LASTING_KEYS_LEVEL, OVERDUE_MESSAGES_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.domain import CommandSpec, always
@@ -26,6 +26,7 @@ from coord.core.topics.publishing import (
     validate_message,
 )
 from coord.core.topics.records import (
+    NONE_OVERDUE,
     TOPIC_BYTES,
     NewMessage,
     TopicSettings,
@@ -111,20 +112,26 @@ def _validate_put(command: PutTopic, level: int) -> Rejected | None:
 def _put(ctx: Context, tables: TopicTables, command: PutTopic) -> Rejected | Created:
     name = ctx.name(command.topic)
     gives_dedupe = "dedupe_ms" in command.settings and ctx.level >= LASTING_KEYS_LEVEL
+    gives_age = "max_age_ms" in command.settings and ctx.level >= OVERDUE_MESSAGES_LEVEL
     if name not in tables.topics:
         refused = check_new_topic(ctx, tables)
         if refused is not None:
             return refused
         initial = changed(topic_defaults(command.topic), command.settings)
-        create_topic(ctx, tables, name, initial).has_given_dedupe = gives_dedupe
+        topic = create_topic(ctx, tables, name, initial)
+        topic.has_given_dedupe, topic.has_given_age = gives_dedupe, gives_age
         return Created(True)
     topic = tables.topics.edit(name)
     settings: TopicSettings = changed(topic.settings, command.settings)
     ctx.next_revision()
     is_changed = settings != topic.settings or (gives_dedupe and topic.extends_ids)
+    is_changed |= gives_age and topic.has_default_age
     if is_changed and ctx.rules is not None:
         ctx.rules.record_managing(command)
     topic.has_given_dedupe |= gives_dedupe
+    if gives_age:
+        tables.list_overdue(topic, -1)
+        topic.has_given_age, topic.overdue_through, topic.overdue = True, 0, NONE_OVERDUE
     topic.settings, topic.active_ms = tables.shared(settings), ctx.now_ms
     enforce(ctx, tables, topic)
     return Created(False)

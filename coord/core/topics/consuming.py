@@ -339,6 +339,10 @@ def _redrive(
         refused = _check_effects(tables, found, offsets)
         if refused is not None:
             return refused
+    if command.offsets and found.progress and found.progress.held and tables.end_hold:
+        refused = tables.end_hold(ctx, found, offsets, command.discard, command.repeat_effects)
+        if refused is not None:
+            return refused
     affected = 0
     for offset in offsets:
         pending = tables.pending.get((found.id, offset))

@@ -196,7 +196,7 @@ def backoff_ms(settings: SubscriptionSettings, attempts: int) -> int:
 
 
 def _moved_on(ctx: Context, tables: TopicTables, subscription: Subscription, count: int) -> None:
-    if subscription.topic.settings.drop_acknowledged:
+    if subscription.topic.settings.drop_acknowledged or subscription.topic.overdue_through:
         enforce(ctx, tables, subscription.topic, rows_for(count))
     wake(ctx, tables, subscription)
 

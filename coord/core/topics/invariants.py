@@ -72,8 +72,12 @@ def _check_topic(state: State, tables: TopicTables, topic: Topic) -> None:
     is_over = 0 < settings.max_messages < len(keys) or 0 < settings.max_bytes < size
     if is_over and not settings.reject_when_full:
         invariant(0 < due_ms <= state.now_ms + 1, "a surplus is being removed", topic.name)
-    if keys and settings.max_age_ms:
-        expires_ms = tables.messages[keys[0]].at_ms + settings.max_age_ms
+    overdue = [tables.messages[key] for key in keys if key[1] <= topic.overdue_through]
+    totals = (len(overdue), sum(map(value_size, overdue)), sum(map(message_size, overdue)))
+    invariant(topic.overdue[:3] == totals, "totals of overdue messages", topic.name)
+    invariant(bool(overdue) == bool(topic.overdue_through), "overdue messages exist", topic.name)
+    if len(keys) > len(overdue) and settings.max_age_ms:
+        expires_ms = tables.messages[keys[len(overdue)]].at_ms + settings.max_age_ms
         invariant(
             0 < due_ms <= max(expires_ms, state.now_ms + 1), "old messages expire", topic.name
         )
@@ -105,7 +109,7 @@ def _check_subscription(tables: TopicTables, one: Subscription) -> int:
 
 def _parts(progress: Progress) -> tuple[object, ...]:
     sets = [list(progress.live), list(progress.ready), list(progress.dead)]
-    return (sets, progress.in_flight, progress.blocked)
+    return (sets, progress.in_flight, progress.blocked, progress.held)
 
 
 def _check_timers(state: State, tables: TopicTables) -> None:

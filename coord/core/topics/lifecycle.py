@@ -54,6 +54,7 @@ def delete_topic(ctx: Context, tables: TopicTables, topic: Topic) -> None:
     for one in topic.subscriptions:
         _remove_subscription(ctx, tables, one)
     topic.subscriptions = ()
+    tables.list_overdue(topic, -1)
     tables.topics.remove(topic.name)
     tables.account(topic.name[0], -TOPIC_BYTES - len(topic.name[1]))
     ctx.timers.disarm(TOPIC_TIMER, topic.name)

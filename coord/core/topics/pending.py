@@ -36,6 +36,8 @@ def available(ctx: Context, subscription: Subscription) -> int:
     new = min(topic.last_offset - subscription.cursor, topic.count)
     if progress is None:
         return min(new, limit)
+    if progress.held:
+        return 0
     new = max(0, min(new, limit - len(progress.live)))
     return max(0, min(len(progress.ready) + new, limit - progress.in_flight))
 
@@ -97,7 +99,9 @@ def bury(
     pending.state = DEAD
     progress.dead.add(offset)
     tables.dead_letters += 1
-    kept_ms = subscription.settings.dead_letter_ms
+    if pending.is_held:
+        progress.held.add(offset)
+    kept_ms = 0 if pending.is_held else subscription.settings.dead_letter_ms
     _set_timer(ctx, (subscription.id, offset), pending, ctx.now_ms + kept_ms if kept_ms else 0)
 
 
@@ -107,7 +111,7 @@ def revive(ctx: Context, tables: TopicTables, subscription: Subscription, offset
     pending = tables.pending.edit(key)
     _leave(tables, subscription, offset, pending)
     pending.attempts = pending.token = 0
-    pending.instance, pending.has_effects = 0, False
+    pending.instance, pending.has_effects, pending.is_held = 0, False, False
     _set_timer(ctx, key, pending, 0)
     _enter(progress_of(subscription), offset, pending)
 
@@ -130,11 +134,13 @@ def put_dead(
     error: str,
     instance: int = 0,
     has_effects: bool = False,
+    is_held: bool = False,
 ) -> None:
     """Make a dead letter of a message that was acknowledged, unless it is pending again."""
     pending = _reopen(ctx, tables, subscription, offset, message)
     if pending is not None:
         pending.attempts, pending.instance, pending.has_effects = attempts, instance, has_effects
+        pending.is_held = is_held
         set_error(tables, subscription.topic.name[0], pending, error)
         bury(ctx, tables, subscription, offset, pending)
 
@@ -207,6 +213,7 @@ def _leave(tables: TopicTables, subscription: Subscription, offset: int, pending
     progress = progress_of(subscription)
     if pending.state == DEAD:
         progress.dead.remove(offset)
+        progress.held.discard(offset)
         tables.dead_letters -= 1
         return
     _leave_state(progress, offset, pending)

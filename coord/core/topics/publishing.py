@@ -64,8 +64,8 @@ class _Plan:
         self.topic = topic
         self.settings = topic_defaults(name) if topic is None else topic.settings
         self.last_offset = 0 if topic is None else topic.last_offset
-        self.count = 0 if topic is None else topic.count
-        self.size = 0 if topic is None else topic.size
+        self.count = 0 if topic is None else topic.count - topic.overdue.messages
+        self.size = 0 if topic is None else topic.size - topic.overdue.values
         self.digests: dict[str, int] = {}  # by message ID
 
 

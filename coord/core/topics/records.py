@@ -135,9 +135,23 @@ class KnownId(NamedTuple):
     extended: bool = False
 
 
+class Overdue(NamedTuple):
+    """The totals of a topic's overdue messages: see `coord.core.topics.retention`."""
+
+    messages: int = 0
+    values: int = 0  # the sum of `value_size`
+    rows: int = 0  # the sum of `message_size`
+    blobs: int = 0  # the bytes in the blob store
+    on_disk: int = 0  # the number of messages whose values are there
+
+
+NONE_OVERDUE: Final = Overdue()
+
+
 class Topic:
     """A topic. Every message after `trimmed`, up to `last_offset`, is retained. `active_ms` is the
-    time of its latest message or change of settings, and `due_ms` that of its timer, or 0."""
+    time of its latest message or change of settings, and `due_ms` that of its timer, or 0. The
+    retained messages up to `overdue_through` are overdue."""
 
     __slots__ = (
         "active_ms",
@@ -145,10 +159,13 @@ class Topic:
         "created_wall_ms",
         "due_ms",
         "first_offset",
+        "has_given_age",
         "has_given_dedupe",
         "id",
         "last_offset",
         "name",
+        "overdue",
+        "overdue_through",
         "settings",
         "size",
         "subscriptions",
@@ -165,10 +182,13 @@ class Topic:
         self.active_ms = 0
         self.due_ms = 0
         self.has_given_dedupe = False  # a request has set `dedupe_ms`, perhaps to its default
+        self.has_given_age = False  # the same for `max_age_ms`
+        self.overdue_through = 0
         # ---- derived
         self.first_offset = 0  # 0 without messages
         self.count = 0
         self.size = 0  # of the values
+        self.overdue = NONE_OVERDUE
         self.subscriptions: tuple[Subscription, ...] = ()  # by name
 
     @property
@@ -176,16 +196,22 @@ class Topic:
         """Whether message IDs outlast `dedupe_ms`, because nobody has chosen that period."""
         return not self.has_given_dedupe and self.settings.dedupe_ms == DEFAULT_TOPIC.dedupe_ms
 
+    @property
+    def has_default_age(self) -> bool:
+        """Whether messages have a maximum age that no request has chosen."""
+        return not self.has_given_age and self.settings.max_age_ms == DEFAULT_TOPIC.max_age_ms
+
 
 class Progress:
     """The indexes of a subscription's pending messages. An idle subscription has none."""
 
-    __slots__ = ("blocked", "dead", "in_flight", "live", "ready")
+    __slots__ = ("blocked", "dead", "held", "in_flight", "live", "ready")
 
     def __init__(self) -> None:
         self.live: SortedKeys[int] = SortedKeys()  # all but the dead letters
         self.ready: SortedKeys[int] = SortedKeys()
         self.dead: SortedKeys[int] = SortedKeys()
+        self.held: set[int] = set()  # the dead letters that stop all deliveries; sort before use
         self.in_flight = 0
         # Each key that a message occupies, with the sorted offsets that wait for it.
         self.blocked: dict[str, list[int]] = {}
@@ -229,7 +255,8 @@ class Pending:
     `key` is empty unless the subscription is ordered. `token` is that of the latest delivery, until
     its consumer gives the message up. A dead letter gets its own `copy` of the message, so that
     retention cannot remove it, and keeps that when it is redriven. `instance` is the agent's
-    task that left the dead letter, or 0, and `has_effects` says whether that had acted on it."""
+    task that left the dead letter, or 0, and `has_effects` says whether that had acted on it.
+    For `is_held`, see `coord.core.mailboxes.holding`."""
 
     state: int
     key: str = ""
@@ -240,6 +267,7 @@ class Pending:
     copy: Message | None = None
     instance: int = 0
     has_effects: bool = False
+    is_held: bool = False
     subscription: Subscription | None = None  # derived
 
 
@@ -264,12 +292,16 @@ def new_message_size(message: NewMessage) -> int:
 def topic_row(name: Name, one: Topic) -> Row:
     times = (one.created_wall_ms, one.active_ms, one.due_ms)
     row = (*name, one.id, one.last_offset, one.trimmed, *times, *one.settings)
+    if one.has_given_age or one.overdue_through:
+        return (*row, one.has_given_dedupe, one.has_given_age, one.overdue_through)
     return (*row, True) if one.has_given_dedupe else row
 
 
 def topic_in(row: GivenRow) -> tuple[Name, Topic]:
     topic = Topic((row[0], row[1]), row[2], TopicSettings(*row[8:15]), row[5])
-    topic.has_given_dedupe = len(row) > 15
+    topic.has_given_dedupe = len(row) > 15 and row[15]
+    if len(row) > 16:
+        topic.has_given_age, topic.overdue_through = row[16], row[17]
     topic.last_offset, topic.trimmed = row[3], row[4]
     topic.active_ms, topic.due_ms = row[6], row[7]
     return topic.name, topic
@@ -301,6 +333,8 @@ def pending_row(key: tuple[int, int], one: Pending) -> Row:
     row = (*key, one.state, one.key, one.attempts, one.token, one.due_ms, one.error)
     if one.copy is None:
         return row
+    if one.is_held:
+        return (*row, *one.copy, one.instance, one.has_effects, True)
     return (*row, *one.copy, one.instance, one.has_effects) if one.instance else (*row, *one.copy)
 
 

@@ -1,7 +1,12 @@
 """Retention: it removes the oldest messages of a topic, a bounded number at a time.
 
 A topic has at most one timer, and none if nothing can expire. What one step leaves undone, the
-timer continues in the next log entry."""
+timer continues in the next log entry.
+
+The default maximum age does not remove a message that a subscription has yet to finish. That
+message and all later ones become *overdue* at that age instead. Overdue messages never stop a
+publisher: the oldest are dropped at the bounds below, at the topic's own limits, and when a quota
+needs their space (`coord.core.extensions`)."""
 
 from __future__ import annotations
 
@@ -9,9 +14,14 @@ from bisect import bisect_right
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import OVERDUE_MESSAGES_LEVEL
+from coord.core.base.names import Name
 from coord.core.topics.pending import finish, wake
 from coord.core.topics.records import TOPIC_TIMER, Subscription, Topic, value_size
 from coord.core.topics.state import TopicTables
+
+MAX_OVERDUE_MESSAGES: Final = 100_000  # of one topic
+MAX_OVERDUE_BYTES: Final = 1 << 30
 
 _SPARE_ROWS: Final = 16
 _ROWS_A_MESSAGE: Final = 4
@@ -26,25 +36,56 @@ def enforce(ctx: Context, tables: TopicTables, topic: Topic, max_rows: int = _SP
     """Remove the messages that a topic no longer retains, and set its timer. Return the number of
     rows that this may have touched, which exceeds `max_rows` by at most those of one message."""
     tables.topics.edit(topic.name)
-    finished = _finished_through(topic)
     rows = 0
-    is_behind = _has_surplus(ctx, tables, topic, finished)
+    is_behind = _has_work(ctx, tables, topic)
     if is_behind:
-        weight = 1 + sum([one.progress is not None for one in topic.subscriptions])
-        removed: list[int] = []
-        while rows < max_rows and _has_surplus(ctx, tables, topic, finished):
-            removed.append(_remove_first(ctx, tables, topic))
-            rows += weight
-        _update_subscriptions(ctx, tables, topic, removed)
-        is_behind = _has_surplus(ctx, tables, topic, _finished_through(topic))
+        rows = _trim(ctx, tables, topic, max_rows)
+        is_behind = _has_work(ctx, tables, topic)
     _set_timer(ctx, topic, ctx.now_ms + 1 if is_behind else _next_expiry_ms(tables, topic))
     return rows
 
 
+def drop_overdue(ctx: Context, tables: TopicTables, name: Name) -> int:
+    """Remove a topic's oldest message, which is overdue, and return the number of rows touched."""
+    topic = tables.topics.edit(name)
+    ctx.next_revision()
+    tables.list_overdue(topic, -1)
+    _update_subscriptions(ctx, tables, topic, [_remove_first(ctx, tables, topic)])
+    tables.list_overdue(topic, 1)
+    return len(topic.subscriptions) + enforce(ctx, tables, topic, 0)
+
+
+def _has_work(ctx: Context, tables: TopicTables, topic: Topic) -> bool:
+    if not topic.count:
+        return False
+    is_dropping = topic.settings.drop_acknowledged or topic.overdue_through
+    finished = _finished_through(topic) if is_dropping else 0
+    return _has_surplus(topic, finished) or 0 < _next_aged_ms(tables, topic) <= ctx.now_ms
+
+
+def _trim(ctx: Context, tables: TopicTables, topic: Topic, max_rows: int) -> int:
+    finished, removed, rows = _finished_through(topic), list[int](), 0
+    weight = 1 + sum([one.progress is not None for one in topic.subscriptions])
+    spares = topic.has_default_age and ctx.level >= OVERDUE_MESSAGES_LEVEL
+    tables.list_overdue(topic, -1)
+    while rows < max_rows and topic.count:
+        if not _has_surplus(topic, finished):
+            if not 0 < _next_aged_ms(tables, topic) <= ctx.now_ms:
+                break
+            if spares and topic.first_offset > finished:
+                topic.overdue_through = offset = tables.after(topic, topic.overdue_through)
+                tables.count_overdue(topic, tables.messages[topic.id, offset], 1)
+                rows += 1
+                continue
+        removed.append(_remove_first(ctx, tables, topic))
+        rows += weight
+    tables.list_overdue(topic, 1)
+    _update_subscriptions(ctx, tables, topic, removed)
+    return rows
+
+
 def _finished_through(topic: Topic) -> int:
-    """Return the offset up to which `drop_acknowledged` removes messages."""
-    if not topic.settings.drop_acknowledged or not topic.subscriptions:
-        return 0
+    """Return the offset up to which all subscriptions have finished."""
     offset = topic.last_offset
     for one in topic.subscriptions:
         progress = one.progress
@@ -55,23 +96,27 @@ def _finished_through(topic: Topic) -> int:
     return offset
 
 
-def _has_surplus(ctx: Context, tables: TopicTables, topic: Topic, finished: int) -> bool:
-    if not topic.count:
-        return False
-    settings = topic.settings
-    if topic.first_offset <= finished:
-        return True
+def _has_surplus(topic: Topic, finished: int) -> bool:
+    """Return whether the oldest message must go for another reason than reaching its age."""
+    settings, overdue = topic.settings, topic.overdue
     is_over = 0 < settings.max_messages < topic.count or 0 < settings.max_bytes < topic.size
-    if is_over and not settings.reject_when_full:
+    is_finished = topic.first_offset <= finished
+    if overdue.messages:
+        is_full = overdue.messages > MAX_OVERDUE_MESSAGES or overdue.values > MAX_OVERDUE_BYTES
+        return is_over or is_full or is_finished
+    if is_finished and settings.drop_acknowledged and topic.subscriptions:
         return True
-    return 0 < _oldest_expires_ms(tables, topic) <= ctx.now_ms
+    return is_over and not settings.reject_when_full
 
 
-def _oldest_expires_ms(tables: TopicTables, topic: Topic) -> int:
+def _next_aged_ms(tables: TopicTables, topic: Topic) -> int:
+    """Return when the oldest message that is not overdue reaches the maximum age, or 0."""
     age_ms = topic.settings.max_age_ms
-    if not age_ms or not topic.count:
+    if not age_ms or topic.count == topic.overdue.messages:
         return 0
-    return tables.messages[(topic.id, topic.first_offset)].at_ms + age_ms
+    last = topic.overdue_through
+    offset = tables.after(topic, last) if last else topic.first_offset
+    return tables.messages[(topic.id, offset)].at_ms + age_ms
 
 
 def topic_expires_ms(topic: Topic) -> int:
@@ -81,7 +126,7 @@ def topic_expires_ms(topic: Topic) -> int:
 
 
 def _next_expiry_ms(tables: TopicTables, topic: Topic) -> int:
-    message_ms, topic_ms = _oldest_expires_ms(tables, topic), topic_expires_ms(topic)
+    message_ms, topic_ms = _next_aged_ms(tables, topic), topic_expires_ms(topic)
     return min(message_ms, topic_ms) if message_ms and topic_ms else message_ms or topic_ms
 
 
@@ -99,6 +144,10 @@ def _set_timer(ctx: Context, topic: Topic, due_ms: int) -> None:
 def _remove_first(ctx: Context, tables: TopicTables, topic: Topic) -> int:
     offset = topic.trimmed = topic.first_offset
     message = tables.messages.remove((topic.id, offset))
+    if topic.overdue_through:
+        tables.count_overdue(topic, message, -1)
+        if offset == topic.overdue_through:
+            topic.overdue_through = 0
     tables.drop_message(ctx, topic.name[0], message)
     topic.count -= 1
     topic.size -= value_size(message)

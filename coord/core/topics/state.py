@@ -8,10 +8,12 @@ from typing import Any, Final, TypeVar
 from coord.core.base.context import Context
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name
+from coord.core.base.refusal import Rejected
 from coord.core.base.table import Table
+from coord.core.base.values import Ref
 from coord.core.cluster.hold import revision_after_restore
 from coord.core.state import State
-from coord.core.tasks.extensions import ExtendedKey, Scope, namespace_scope
+from coord.core.tasks.extensions import ExtendedKey, OverdueTopic, Scope, namespace_scope
 from coord.core.tasks.tables import TaskTables
 from coord.core.topics import records
 from coord.core.topics.records import (
@@ -28,6 +30,7 @@ from coord.core.topics.records import (
     TOPIC_TIMER,
     KnownId,
     Message,
+    Overdue,
     Pending,
     Progress,
     Subscription,
@@ -37,6 +40,9 @@ from coord.core.topics.records import (
 )
 
 T = TypeVar("T")
+
+EndHold = Callable[[Context, Subscription, list[int], bool, bool], Rejected | None]
+"""See `coord.core.mailboxes.holding.end_hold`."""
 
 _MAX_SHARED: Final = 1_024
 
@@ -48,12 +54,14 @@ class TopicTables:
 
     `listener` is for another domain: it is called when a topic may have something new to deliver,
     and when it or one of its subscriptions is deleted. That domain's `has_content` returns whether
-    a topic is a mailbox whose deletion would lose something."""
+    a topic is a mailbox whose deletion would lose something. Its `end_hold` is called before chosen
+    dead letters of a held mailbox are redriven or discarded."""
 
     __slots__ = (
         "_shared",
         "dead_letters",
         "deleted",
+        "end_hold",
         "has_content",
         "known_ids",
         "listener",
@@ -87,6 +95,7 @@ class TopicTables:
         )
         self.listener: Callable[[Topic], None] | None = None
         self.has_content: Callable[[Topic], bool] | None = None
+        self.end_hold: EndHold | None = None
         # ---- derived
         self.size = 0  # in bytes, without the fixed part of pending messages
         self.dead_letters = 0
@@ -180,6 +189,28 @@ class TopicTables:
         self.count_message(namespace, message, -1)
         ctx.refs.drop(namespace, message.value)
 
+    def count_overdue(self, topic: Topic, message: Message, change: int) -> None:
+        """Record that a message became overdue (1) or was removed (-1). The topic must not be
+        listed as evictable meanwhile."""
+        old, content = topic.overdue, message.content
+        topic.overdue = Overdue(
+            old.messages + change,
+            old.values + change * value_size(message),
+            old.rows + change * message_size(message),
+            old.blobs + change * self.tasks.blobs.size_of_content(content),
+            old.on_disk + change * (content > 0 or isinstance(message.value, Ref)),
+        )
+
+    def evictable(self, topic: Topic) -> tuple[OverdueTopic, int, int, bool]:
+        """Return the arguments of `Extensions.count_topic` for a topic with overdue messages."""
+        oldest, overdue = self.messages[topic.id, topic.first_offset], topic.overdue
+        return (oldest.at_ms, topic.name), overdue.rows, overdue.blobs, overdue.on_disk > 0
+
+    def list_overdue(self, topic: Topic, change: int) -> None:
+        """Let quotas evict a topic's overdue messages (1), or stop that (-1)."""
+        if topic.overdue.messages:
+            self.tasks.extensions.count_topic(*self.evictable(topic), change)
+
     def notify(self, topic: Topic) -> None:
         """Call the listener, if there is one."""
         if self.listener is not None:
@@ -223,6 +254,11 @@ def rebuild(ctx: Context, tables: TopicTables) -> None:
             owner.first_offset = owner.first_offset or offset
             owner.count += 1
             owner.size += value_size(message)
+            if offset <= owner.overdue_through:
+                tables.count_overdue(owner, message, 1)
+    for topic in topics.values():
+        if topic.overdue_through:
+            tables.list_overdue(topic, 1)
     for key, known in tables.known_ids.items():
         tables.account(known.namespace, MESSAGE_ID_BYTES)
         if known.extended:
@@ -266,6 +302,8 @@ def index_pending(progress: Progress, offset: int, pending: Pending) -> None:
     """Add a pending message to the indexes, after all that have lower offsets."""
     if pending.state == DEAD:
         progress.dead.add(offset)
+        if pending.is_held:
+            progress.held.add(offset)
         return
     progress.live.add(offset)
     if pending.key:

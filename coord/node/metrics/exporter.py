@@ -109,7 +109,7 @@ class Exporter:
         counts, ages = [], []
         for reader in self._readers:
             rows, label, start = await reader.rows(self._node, pacer), reader.group.label, 0
-            labelled = [({"ns": name[0], label: name[1]}, row) for name, row in rows.items()]
+            labelled = [(reader.group.labels_of(name), row) for name, row in rows.items()]
             for column in reader.group.columns:
                 cells = slice(start, start := start + column.width)
                 samples = (one for at, row in labelled for one in column.samples(at, row[cells]))

@@ -69,7 +69,8 @@ class Group:
     `names_after` yields the names in order, starting after a name. `read` returns the row of a
     name at a cluster time, or None if it no longer exists. `cost` estimates that work, in units of
     about 5 µs. `prepare` is called before `read`, repeatedly until it returns True. A member
-    gets series of its own only if `may_name` accepts it."""
+    gets series of its own only if `may_name` accepts it. A member that belongs to an `owner`
+    is named by `owned_name`, and has both labels."""
 
     label: str
     columns: tuple[Column, ...]
@@ -78,6 +79,29 @@ class Group:
     cost: Callable[[State, Name], int]
     prepare: Callable[[State, Name], bool] = lambda state, name: True
     may_name: Callable[[Name], bool] = lambda name: True
+    owner: str = ""
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        return ("ns", self.owner, self.label) if self.owner else ("ns", self.label)
+
+    def labels_of(self, name: Name) -> dict[str, str]:
+        """Return the labels of a member."""
+        if not self.owner:
+            return {"ns": name[0], self.label: name[1]}
+        owner, own = split_name(name)
+        return {"ns": name[0], self.owner: owner[1], self.label: own or owner[1]}
+
+
+def owned_name(owner: Name, name: str) -> Name:
+    """Return the name of a member that has an owner. No name contains the separator."""
+    return owner[0], f"{owner[1]}\0{name}"
+
+
+def split_name(name: Name) -> tuple[Name, str]:
+    """Undo `owned_name`. Any other name is its own owner."""
+    owner, _, own = name[1].partition("\0")
+    return (name[0], owner), own
 
 
 class Naming:
@@ -153,7 +177,10 @@ class GroupReader:
             unnamed: list[Row] = []
             for name in names:
                 self._cursor = name
-                if name in self._named or (row := await self._read(node, name, pacer)) is None:
+                if name in self._named:
+                    continue
+                if (row := await self._read(node, name, pacer)) is None:
+                    work += 1
                     continue
                 if self._admits(name):
                     self._named[name], named_rows[name] = None, row
@@ -166,7 +193,8 @@ class GroupReader:
 
     def _admits(self, name: Name) -> bool:
         has_space = len(self._named) < self._naming.max_names
-        return has_space and self.group.may_name(name) and self._naming.allows(name)
+        owner = split_name(name)[0]
+        return has_space and self.group.may_name(owner) and self._naming.allows(owner)
 
     def _begin_pass(self) -> None:
         self._cursor, self._seen, self._combined = None, 0, [None] * len(self._cells)

@@ -19,7 +19,7 @@ from coord.core.workflows.state.records import TERMINAL, WorkflowState
 from coord.core.workflows.state.tables import flow_tables
 from coord.node.metrics.families import bucket_labels
 from coord.node.metrics.groups import Column, Group, Row
-from coord.node.metrics.topics import TOPICS
+from coord.node.metrics.topics import SUBSCRIPTIONS, TOPICS
 
 _EXCLUSIVE: Final = (False, False)
 _ARRIVALS_AT_ONCE: Final = 1_000
@@ -216,4 +216,4 @@ LIMITS: Final = Group(
     lambda state, name: 3,
 )
 
-GROUPS: Final = (QUEUES, WORKFLOWS, LIMITS, TOPICS)
+GROUPS: Final = (QUEUES, WORKFLOWS, LIMITS, TOPICS, SUBSCRIPTIONS)

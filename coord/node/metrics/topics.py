@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from coord.core.base.names import Name
@@ -9,9 +10,10 @@ from coord.core.state import State
 from coord.core.topics.queries import subscription_info
 from coord.core.topics.records import TOPIC_PREFIX
 from coord.core.topics.state import topic_tables
-from coord.node.metrics.groups import Column, Group, Row
+from coord.node.metrics.groups import Column, Group, Row, owned_name, split_name
 
 _CHAT_PREFIX: Final = "chat/"  # of the topics of `coord.integrations.chat`
+_BEHIND_MS: Final = 86_400_000
 
 
 def _row(state: State, name: Name, now_ms: int) -> Row | None:
@@ -70,4 +72,41 @@ TOPICS: Final = Group(
     _row,
     _cost,
     may_name=_is_lasting,
+)
+
+
+def _subscriptions_after(state: State, after: Name | None) -> Iterator[Name]:
+    """A topic without subscriptions yields an unknown name, so that it counts as work."""
+    topics = topic_tables(state).topics
+    for topic in topics.keys_between(None if after is None else split_name(after)[0]):
+        for own in [one.name for one in topics[topic].subscriptions] or [""]:
+            name = owned_name(topic, own)
+            if after is None or name > after:
+                yield name
+
+
+def _subscription_row(state: State, name: Name, now_ms: int) -> Row | None:
+    tables = topic_tables(state)
+    found = tables.find(*split_name(name))
+    if found is None or not found.topic.settings.max_age_ms:
+        return None
+    lag_ms = subscription_info(tables, found, now_ms).lag_ms
+    return (lag_ms / 1000,) if lag_ms >= _BEHIND_MS else None
+
+
+SUBSCRIPTIONS: Final = Group(
+    "subscription",
+    (
+        Column(
+            "coord_subscription_behind_seconds",
+            "The age of the oldest unacknowledged message, if that is at least a day and the topic"
+            " has a maximum age.",
+            max,
+        ),
+    ),
+    _subscriptions_after,
+    _subscription_row,
+    lambda state, name: 2,
+    may_name=_is_lasting,
+    owner="topic",
 )

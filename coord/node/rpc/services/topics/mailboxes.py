@@ -14,6 +14,7 @@ from coord.core.base.names import Name, end_of
 from coord.core.base.paging import page_limit
 from coord.core.base.values import Read, Value, size_of
 from coord.core.domains import text_of
+from coord.core.mailboxes.holding import why_held
 from coord.core.mailboxes.instances import agent_of, instance_of
 from coord.core.mailboxes.pausing import paused_instance
 from coord.core.mailboxes.requests import MailboxEvent, failure_of
@@ -135,7 +136,7 @@ class MailboxService:
             unread=tables.topics.topics[(namespace, topic)].count,
             waiting=len(tables.tasks.mail.waiting.get(name) or ()),
             task_id=task_id_of(instance) if instance else "",
-            blocked=self._why_blocked(name),
+            blocked=self._why_blocked(name) or why_held(tables, name),
         )
         if paused := paused_instance(tables, name):
             info.paused_task_id = task_id_of(paused)
