@@ -96,3 +96,12 @@ def pieces(data: bytes) -> Iterator[bytes | Pointer | Pick]:
         at = middle + text_bytes
     if at < len(data):
         yield data[at:]
+
+
+def size_behind(data: bytes) -> int:
+    """Return the bytes that a reader must download to resolve a value."""
+    return sum(
+        piece.size if isinstance(piece, Pointer) else size_behind(piece.text)
+        for piece in pieces(data)
+        if not isinstance(piece, bytes)
+    )

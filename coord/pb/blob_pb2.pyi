@@ -66,7 +66,7 @@ class BlobInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., size: _Optional[int] = ..., version: _Optional[int] = ..., written_unix_ms: _Optional[int] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., role: _Optional[str] = ...) -> None: ...
 
 class ReadBlobRequest(_message.Message):
-    __slots__ = ("name", "task_id", "workflow_id", "fencing_token", "chunk", "version", "node", "position", "topic", "offset", "subscription")
+    __slots__ = ("name", "task_id", "workflow_id", "fencing_token", "chunk", "version", "node", "position", "topic", "offset", "subscription", "create_revision")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
@@ -78,6 +78,7 @@ class ReadBlobRequest(_message.Message):
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    CREATE_REVISION_FIELD_NUMBER: _ClassVar[int]
     name: str
     task_id: str
     workflow_id: str
@@ -89,7 +90,8 @@ class ReadBlobRequest(_message.Message):
     topic: str
     offset: int
     subscription: str
-    def __init__(self, name: _Optional[str] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., chunk: _Optional[int] = ..., version: _Optional[int] = ..., node: _Optional[str] = ..., position: _Optional[int] = ..., topic: _Optional[str] = ..., offset: _Optional[int] = ..., subscription: _Optional[str] = ...) -> None: ...
+    create_revision: int
+    def __init__(self, name: _Optional[str] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., chunk: _Optional[int] = ..., version: _Optional[int] = ..., node: _Optional[str] = ..., position: _Optional[int] = ..., topic: _Optional[str] = ..., offset: _Optional[int] = ..., subscription: _Optional[str] = ..., create_revision: _Optional[int] = ...) -> None: ...
 
 class ReadBlobResponse(_message.Message):
     __slots__ = ("header", "blob", "data")

@@ -144,7 +144,7 @@ class ListRunsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[Run, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: _Optional[bool] = ..., roots: _Optional[bool] = ...) -> None: ...
 
 class GetRunRequest(_message.Message):
-    __slots__ = ("task_id", "workflow_id", "omit_values", "offset", "attempts_only", "keep_inputs", "turns_back", "create_revision", "outcome_only", "summarize")
+    __slots__ = ("task_id", "workflow_id", "omit_values", "offset", "attempts_only", "keep_inputs", "turns_back", "create_revision", "outcome_only", "summarize", "accept_pointers")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     OMIT_VALUES_FIELD_NUMBER: _ClassVar[int]
@@ -155,6 +155,7 @@ class GetRunRequest(_message.Message):
     CREATE_REVISION_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_ONLY_FIELD_NUMBER: _ClassVar[int]
     SUMMARIZE_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     workflow_id: str
     omit_values: bool
@@ -165,7 +166,8 @@ class GetRunRequest(_message.Message):
     create_revision: int
     outcome_only: bool
     summarize: bool
-    def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: _Optional[bool] = ..., offset: _Optional[int] = ..., attempts_only: _Optional[bool] = ..., keep_inputs: _Optional[bool] = ..., turns_back: _Optional[int] = ..., create_revision: _Optional[int] = ..., outcome_only: _Optional[bool] = ..., summarize: _Optional[bool] = ...) -> None: ...
+    accept_pointers: bool
+    def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: _Optional[bool] = ..., offset: _Optional[int] = ..., attempts_only: _Optional[bool] = ..., keep_inputs: _Optional[bool] = ..., turns_back: _Optional[int] = ..., create_revision: _Optional[int] = ..., outcome_only: _Optional[bool] = ..., summarize: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ...) -> None: ...
 
 class GetRunResponse(_message.Message):
     __slots__ = ("header", "run", "input", "result", "attempts", "steps", "charges", "idempotency_key", "workflow", "nodes", "events", "next_offset", "payload_form", "feature_level", "argument_names", "input_incomplete", "merged_into", "results", "error_cause")

@@ -183,6 +183,7 @@ async def test_values_above_a_mebibyte_travel_as_themselves(monkeypatch) -> None
         await call(http, "Tasks/Complete", {"items": [{**lease_of(task), "result": large}]})
         done = await call(http, "Tasks/Get", {"task_id": task["task_id"]})
         assert done["task"]["result"] == large
+        assert (await call(http, "History/Get", {"task_id": task["task_id"]}))["result"] == large
 
         await call(http, "Workflows/PutDefinition", {"definition": DEFINITION})
         await call(http, "Workflows/Start", {"id": "w1", "definition": "w", "input": large})

@@ -5,7 +5,7 @@ import { CoordError, TaskFailedError, hasReason } from "./errors.js";
 import * as pb from "./protocol.js";
 import { type Transport, isRetryable } from "./transport.js";
 
-const TOO_LARGE = Buffer.from('"(too large to show)"'); // what the history has in place of such a result
+const TOO_LARGE = Buffer.from('"(too large to show)"'); // what the history has in place of a result that it has not kept
 
 /** Returns a task's result, or undefined if it has not finished within `waitMs`. */
 export async function resultOf(transport: Transport, taskId: string, waitMs: number): Promise<Buffer | undefined> {
@@ -15,7 +15,7 @@ export async function resultOf(transport: Transport, taskId: string, waitMs: num
     const [task] = (await transport.call(pb.Tasks.method.wait, { ...request, taskIds: [id] }, { waitMs })).tasks;
     if (!task) {
       const { run, result, mergedInto } = await purged(transport, id);
-      if (run.state === "completed") return pb.bufferOf(result);
+      if (run.state === "completed") return download(transport, result, { taskId: id });
       if (!mergedInto) throw new TaskFailedError(taskId, run.state as "dead" | "cancelled", run.error);
       id = mergedInto;
     } else if (task.state === pb.TaskState.CANCELLED) {
@@ -44,7 +44,7 @@ async function purged(transport: Transport, taskId: string) {
   };
   const { run, result, mergedInto } = await recorded(transport, taskId).catch(fail);
   if (!run) throw missing("the run history does not have it");
-  if (TOO_LARGE.equals(result)) throw missing("it has completed, but the run history keeps no result above 1 MiB");
+  if (TOO_LARGE.equals(result)) throw missing("it has completed, but its result was too large for the run history");
   if (run.state !== "completed" && !mergedInto) {
     // An operator may have retried the task while the history was not recording.
     const { enabled, excludedQueues, gaps } = await transport.call(pb.History.method.status, {}).catch(fail);
@@ -71,7 +71,7 @@ function ifRecorded(transport: Transport, taskId: string) {
 }
 
 function recorded(transport: Transport, taskId: string): Promise<pb.Decoded<typeof pb.History.method.get.output>> {
-  return transport.call(pb.History.method.get, { taskId, outcomeOnly: true });
+  return transport.call(pb.History.method.get, { taskId, outcomeOnly: true, acceptPointers: true });
 }
 
 /** An outage says nothing about the run, so its error is passed on unchanged. */

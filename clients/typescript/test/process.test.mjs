@@ -174,9 +174,9 @@ describe("a long-lived process", { concurrency: true }, () => {
     await assert.rejects(run.result(), { name: "TaskFailedError", state: "dead", lastError: /^Error: crash/ });
   });
 
-  it("fails for a result that the history has not kept", async () => {
+  it("reads a large result from the history, and fails for a run that it lacks", async () => {
     const run = await purged(() => "x".repeat(1_100_000));
-    await assert.rejects(run.result(), { reason: "TASK_NOT_FOUND", message: /above 1 MiB.*retentionMs/ });
+    assert.ok((await run.result()) === "x".repeat(1_100_000));
     await assert.rejects(client.run("t-0").result(), { reason: "TASK_NOT_FOUND" });
   });
 });

@@ -55,6 +55,7 @@ class Owner(NamedTuple):
     topic: str = ""  # with `offset`: the message that has the pointer
     offset: int = 0
     subscription: str = ""
+    create_revision: int = 0  # with `workflow_id`, whose ID may have been reused
 
 
 class Uploaded(NamedTuple):

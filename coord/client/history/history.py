@@ -5,12 +5,15 @@ from __future__ import annotations
 import builtins
 import re
 from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Final
 
+from coord.client.blobs.large_values import resolved
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.history.convert import attempts_from, details_from, gaps_from, run_from
 from coord.client.history.costs import CostReport, ModelCall, Tally, call_from
+from coord.client.history.large_results import load_result
 from coord.client.history.types import (
     HistoryGap,
     HistoryStatus,
@@ -107,16 +110,19 @@ class History:
         *,
         kind: str = "",
         omit_values: bool = False,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: Duration | None = None,
     ) -> RunDetails:
         """Return a finished task or workflow with everything that was recorded of it. `kind` is
         needed only for a workflow whose ID is also that of a task. `omit_values` leaves out the
-        input, the result and the outcomes of steps. Raises NotFoundError."""
+        input, the result and the outcomes of steps. With `omit_large`, a short note replaces a
+        result of more than 1 MiB. Raises NotFoundError."""
         if kind not in ("", "task", "workflow"):
             raise ValueError(f"kind must be 'task', 'workflow' or empty, not {kind!r}")
         as_task = pb.GetRunRequest(task_id=run_id, omit_values=omit_values)
         as_workflow = pb.GetRunRequest(workflow_id=run_id, omit_values=omit_values)
+        as_task.accept_pointers = as_workflow.accept_pointers = not omit_large
         if kind == "workflow" or not (kind or _TASK_ID.fullmatch(run_id)):
             return details_from(await self._pages(as_workflow, stale, timeout_ms))
         try:
@@ -314,7 +320,10 @@ class History:
             if len({(one.header.node_id, one.run.revision) for one in pages}) > 1:
                 pages.clear()
             elif not page.next_offset:
-                return pages
+                break
+        for page in pages:
+            await load_result(page, partial(resolved, self._core, timeout_ms=timeout_ms))
+        return pages
 
 
 def _select_run(request: pb.GetCostRequest, run_id: str, kind: str) -> None:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from coord.client.context import ClientContext
-from coord.client.history.history import GET_RUN, History
+from coord.client.history.history import History
 from coord.client.tasks.convert import task_from
 from coord.client.transport.errors import CoordError, NotFoundError, UnauthenticatedError
 from coord.client.types import Task, TaskState
@@ -22,7 +22,7 @@ from coord.pb import history_pb2 as pb
 from coord.pb import task_pb2
 
 _CONCURRENT_READS: Final = 8
-_TOO_LARGE: Final = "the history keeps no result above 1 MiB"
+_TOO_LARGE: Final = "its result was too large for the history"
 _REMEDY: Final = "To keep results longer, set retention_ms"
 
 
@@ -136,11 +136,13 @@ async def _purged_task(core: ClientContext, task_id: str) -> Task:
 
 
 async def _read(core: ClientContext, request: pb.GetRunRequest) -> pb.GetRunResponse:
-    request.outcome_only = True
+    request.outcome_only, request.accept_pointers = True, True
     try:
-        reply = await core.read(GET_RUN, request, None)
+        reply, *rest = await History(core)._pages(request, None, None)
     except CoordError as error:
         raise _missing(error) from None
+    for page in rest:
+        reply.results.results.extend(page.results.results)
     if request.task_id and reply.result == TOO_LARGE_TO_SHOW:
         raise _MissingError(f"it has completed, but {_TOO_LARGE}")
     return reply

@@ -76,15 +76,22 @@ class History:
         *,
         kind: str = "",
         omit_values: bool = False,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: Duration | None = None,
     ) -> RunDetails:
         """Return a finished task or workflow with everything that was recorded of it. `kind` is
         needed only for a workflow whose ID is also that of a task. `omit_values` leaves out the
-        input, the result and the outcomes of steps. Raises NotFoundError."""
+        input, the result and the outcomes of steps. With `omit_large`, a short note replaces a
+        result of more than 1 MiB. Raises NotFoundError."""
         return self._loop.run(
             self._inner.get(
-                run_id, kind=kind, omit_values=omit_values, stale=stale, timeout_ms=timeout_ms
+                run_id,
+                kind=kind,
+                omit_values=omit_values,
+                omit_large=omit_large,
+                stale=stale,
+                timeout_ms=timeout_ms,
             )
         )
 

@@ -108,7 +108,7 @@ async def _read(client: Client, task_id: str) -> _Run:
         task = await client.tasks.get(task_id, omit_payload=True, omit_large=True)
         entries = await client.journal.read(task_id, omit_outcomes=True)
     except NotFoundError:
-        run = await client.history.get(task_id, kind="task")
+        run = await client.history.get(task_id, kind="task", omit_large=True)
         children = await client.history.list(parent_task_id=task_id, limit=_MAX_TASKS + 1)
         return _Run([*run.steps], len({one.id for one in children.runs}), True, bool(run.attempts))
     return _Run(entries, task.relatives.child_count, task.finished, task.attempt > 0)

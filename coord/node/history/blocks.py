@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from coord.common.pointers import MARK
 from coord.common.records import NamedTuple
 from coord.core.base.values import Value
 from coord.core.tasks.records import Lease, Task
@@ -53,6 +54,7 @@ def is_plain(task: Task, lease: Lease) -> bool:
         and type(payload) is bytes
         and type(result) is bytes
         and len(payload) + len(result) <= _MAX_VALUE_BYTES
+        and MARK not in result
     )
 
 

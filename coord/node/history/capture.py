@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgpack
 import structlog
 
+from coord.common.pointers import is_pointer
 from coord.core.base.request import Event
 from coord.core.base.values import Value, ref_of
 from coord.core.costs.ancestry import ancestry_of
@@ -29,6 +30,7 @@ from coord.node.history import workflows
 from coord.node.history.blocks import Completion, blocks_of, is_plain
 from coord.node.history.catalog import Gap, GapReason
 from coord.node.history.consumers import term_of_run, term_of_task
+from coord.node.history.large_results import blobs_of
 from coord.node.history.records import (
     HELD,
     TASK,
@@ -38,6 +40,7 @@ from coord.node.history.records import (
     Head,
     Row,
     TaskBody,
+    WorkflowBody,
     fields_at,
     sealed,
 )
@@ -289,13 +292,19 @@ class Capture:
             terms = " ".join([terms, *more])
         successor = merged_into(self._tables, task) if task.cause else ""
         entries = self._journal.entries.of(serial) if task.journal_size else []
-        if entries or task.spending is not None or flow is not None or successor:
+        blobs: tuple[Any, ...] = ()
+        if self._tables.blobs.owners and is_pointer(task.result):
+            owners = [serial] if flow is None else [serial, flow.workflow]
+            blobs = blobs_of(self._state, owners, task.result)
+        if entries or task.spending is not None or flow is not None or successor or blobs:
             level, form = self._ctx.level, task.options.payload_form
             found = None if flow is None else workflows.input_of(self._state, task)
             given = found and found[: fields_at(FlowInput, level)]
             body += (_steps_of(entries), _spending_of(task), given, form)
-            body = ((*body, successor) if successor else body)[: fields_at(TaskBody, level)]
-        if entries and flow is None and _is_turn(task, entries):
+            body += (successor, blobs) if blobs else (successor,) if successor else ()
+            body = body[: fields_at(TaskBody, level)]
+        # Sharing releases all values of a record, which would include the chunks of its blobs.
+        if entries and flow is None and not blobs and _is_turn(task, entries):
             terms += f" {CONVERSATION}"
         terms += f" {term_of_task(self._state, task)}"
         self._add(head, terms, error, body)
@@ -335,7 +344,8 @@ class Capture:
             *(_first_line(info.error), info.started_unix_ms, info.ended_unix_ms, 0, info.parent_id),
             *("", *self._parent_of(workflow.serial, namespace, terms), info.id),
         )
-        self._add(head, " ".join(terms), info.error, body, info.ended_unix_ms)
+        stored = body[: fields_at(WorkflowBody, state.level)]
+        self._add(head, " ".join(terms), info.error, stored, info.ended_unix_ms)
 
     def _parent_of(self, serial: int, namespace: str, terms: list[str]) -> tuple[int, str]:
         """Return the serial and the queue of the task that submitted a run, and add its term."""

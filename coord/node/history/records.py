@@ -19,6 +19,7 @@ import msgpack
 
 from coord.common.checksum import crc32
 from coord.common.records import NamedTuple
+from coord.core.base.levels import LARGE_RESULTS_LEVEL
 from coord.core.base.request import Labels
 from coord.core.base.values import KEY_BYTES, Value
 from coord.core.costs.ancestry import TASK as TASK  # noqa: PLC0414 - the kinds of records
@@ -109,10 +110,21 @@ class Calls(NamedTuple):
     calls: Sequence[tuple[Any, ...]]
 
 
+class RecordedBlob(NamedTuple):
+    """A blob to which a run's result points. `version` is the serial that its content had."""
+
+    name: str
+    size: int
+    version: int
+    written_ms: int
+    chunks: tuple[Value, ...]
+
+
 class TaskBody(NamedTuple):
     """The rest of a task. `steps` have the fields of `coord.core.journal.state.Entry`. `spending`
     has the last totals by lease and by attempt, with late reports. `flow_input` is a
-    `FlowInput`. `merged_into` is the ID of the task that has replaced a debounced one."""
+    `FlowInput`. `merged_into` is the ID of the task that has replaced a debounced one. `blobs`
+    are `RecordedBlob`s."""
 
     payload: Value
     result: Value
@@ -122,6 +134,7 @@ class TaskBody(NamedTuple):
     flow_input: tuple[Any, ...] | None = None
     payload_form: int = 0
     merged_into: str = ""
+    blobs: tuple[tuple[Any, ...], ...] = ()
 
 
 class FlowInput(NamedTuple):
@@ -140,7 +153,7 @@ class FlowInput(NamedTuple):
 class WorkflowBody(NamedTuple):
     """The rest of a workflow, in the types of `coord.core.workflows.queries.views`: a
     `WorkflowInfo`, pairs of a `NodeInfo` and a `NodeShape`, and `EventInfo`s. `results` is its list
-    of results, or None if it has none or they are too large."""
+    of results, or None if it has none or they are too large. `blobs` are `RecordedBlob`s."""
 
     info: tuple[Any, ...]
     input: Value
@@ -148,10 +161,12 @@ class WorkflowBody(NamedTuple):
     results: tuple[Value | None, ...] | None
     nodes: tuple[tuple[tuple[Any, ...], tuple[Any, ...]], ...]
     events: tuple[tuple[Any, ...], ...]
+    blobs: tuple[tuple[Any, ...], ...] = ()
 
 
 _NEW_FIELDS: Final[Mapping[type, Mapping[int, str]]] = {
-    TaskBody: {9: "payload_form", 10: "merged_into"},
+    TaskBody: {9: "payload_form", 10: "merged_into", LARGE_RESULTS_LEVEL: "blobs"},
+    WorkflowBody: {LARGE_RESULTS_LEVEL: "blobs"},
     FlowInput: {9: "is_value"},
     ReportedCall: {10: "kind"},
 }

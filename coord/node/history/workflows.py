@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from coord.common.pointers import MAX_INLINE_BYTES, TOO_LARGE_TO_SHOW
+from coord.common.pointers import TOO_LARGE_TO_SHOW
 from coord.core.base.request import Labels
-from coord.core.base.values import Value, size_of
+from coord.core.base.values import Value
 from coord.core.state import State
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm, TaskSpec
@@ -18,6 +18,7 @@ from coord.core.workflows.definitions.model import Child, digests_of, queues_of
 from coord.core.workflows.queries import views
 from coord.core.workflows.state.records import Workflow, is_handler
 from coord.core.workflows.state.tables import FlowTables, flow_tables
+from coord.node.history.large_results import blobs_of, is_list_kept
 from coord.node.history.records import FlowInput, WorkflowBody
 from coord.node.history.terms import term
 
@@ -98,7 +99,7 @@ def body_of(state: State, workflow: Workflow) -> tuple[views.WorkflowInfo, Workf
     info, results = views.workflow_info(state, workflow), None
     if info.has_results:
         results = workflow_results(tables, workflow)
-        if sum([size_of(one or b"") for one in results]) > MAX_INLINE_BYTES:
+        if not is_list_kept(state, results):
             results = None
     nodes = tuple(
         (
@@ -110,7 +111,10 @@ def body_of(state: State, workflow: Workflow) -> tuple[views.WorkflowInfo, Workf
     )
     events = views.history(state, workflow_id, 0, state.limits.max_workflow_events, namespace)[0]
     assert isinstance(events, list)
-    return info, WorkflowBody(info, workflow.input, workflow.parts, results, nodes, tuple(events))
+    body = WorkflowBody(info, workflow.input, workflow.parts, results, nodes, tuple(events))
+    if workflow.serial in state.task_tables.blobs.owners:
+        body = body._replace(blobs=blobs_of(state, [workflow.serial], (info.result, results)))
+    return info, body
 
 
 def _values_in(results: tuple[Result, ...] | None) -> tuple[Value | None, ...] | None:

@@ -10,17 +10,17 @@ from typing import Any, Final
 from coord.client import Client, TaskHandle
 from coord.client.blobs.large_values import resolved
 from coord.client.blobs.transfer import Owner
+from coord.client.history.large_results import load_result
 from coord.client.mailboxes.types import TOPIC_PREFIX
 from coord.client.transport.errors import CoordError, DefiniteError, FailedPreconditionError
 from coord.common.pointers import (
     MARK,
     MAX_INLINE_BYTES,
     MAX_VALUE_BYTES,
-    Pointer,
     is_pointer,
-    pieces,
+    size_behind,
 )
-from coord.pb import journal_pb2, mailbox_pb2, task_pb2, topic_pb2, workflow_pb2
+from coord.pb import history_pb2, journal_pb2, mailbox_pb2, task_pb2, topic_pb2, workflow_pb2
 from coord.web.context import Web
 from coord.web.errors import busy
 
@@ -106,6 +106,8 @@ class Downloads:
             case journal_pb2.ReadJournalResponse():
                 owner = Owner(request.task_id, fencing_token=request.fencing_token)
                 await self._journal(response.entries, owner)
+            case history_pb2.GetRunResponse():
+                await load_result(response, self._value)
 
     async def _tasks(self, tasks: Iterable[task_pb2.TaskInfo]) -> None:
         for task in tasks:
@@ -182,7 +184,7 @@ class Downloads:
             setattr(holder, name, await self._value(data, owner))
 
     async def _value(self, data: bytes, owner: Owner) -> bytes:
-        size = _size_behind(data)
+        size = size_behind(data)
         if size and self._web.large_value_bytes - self._loaded >= MAX_UNSENT_BYTES:
             await self._reserve()
         self._loaded += size
@@ -210,12 +212,3 @@ class Downloads:
 
 def _subscription(request: Any, token: int) -> Owner:
     return Owner(fencing_token=token, topic=request.topic, subscription=request.subscription)
-
-
-def _size_behind(data: bytes) -> int:
-    """Return the bytes that the pointers in a value stand for."""
-    return sum(
-        piece.size if isinstance(piece, Pointer) else _size_behind(piece.text)
-        for piece in pieces(data)
-        if not isinstance(piece, bytes)
-    )

@@ -19,8 +19,16 @@ from agentnode import (
     gather,
     key,
 )
-from coord.client import Client, NotFoundError, TaskState, WorkflowFailedError
+from coord.client import (
+    Client,
+    NotFoundError,
+    PermissionDeniedError,
+    TaskState,
+    WorkflowFailedError,
+)
+from coord.common.pointers import TOO_LARGE_TO_SHOW
 from coord.testing import LocalCluster
+from tests.support.blobs import assert_no_blobs
 from tests.support.pages import Shell
 
 agent = Agent(queue="q")
@@ -110,7 +118,48 @@ async def test_a_purged_failure_is_raised_unless_a_retry_may_be_missing(
     assert await done.result() == 1
 
 
+@pytest.mark.slow
+async def test_a_large_result_is_kept_as_long_as_a_small_one(cluster: LocalCluster) -> None:
+    history, sizes = cluster.client.history, [300_000, 600_001, 1, 300_002, 300_003]
+    task = await raw.submit(600_000)
+    flow = await large.start(600_002, id="daily", retention_ms=BRIEFLY)
+    listed = await many.start(sizes, retention_ms=BRIEFLY)
+    await purge(cluster)
+    await cluster.advance(days=6)
+    assert_no_blobs(cluster)
+    await (await large.start(600_003, id="daily")).result()
+    assert await task.result() == b",\xff" * 600_000
+    assert await flow.result() == b",\xff" * 600_002
+    assert list(await listed.result()) == [b",\xff" * size for size in sizes]
+    assert (await history.get(task.task_id)).result == b",\xff" * 600_000
+    assert (await history.get(task.task_id, omit_large=True)).result == TOO_LARGE_TO_SHOW
+    node = (await history.list(kind="task", workflow_id="daily")).runs[-1]
+    assert await cluster.client.tasks.result(node.id) == b",\xff" * 600_002
+    await cluster.advance(days=2)
+    with pytest.raises(NotFoundError, match="has expired"):
+        await cluster.client.tasks.result(task.task_id)
+
+
+@pytest.mark.slow
+async def test_only_a_reader_of_its_queue_downloads_a_purged_result() -> None:
+    async with LocalCluster(roles=["worker"]) as cluster:
+        cluster.work(agent)
+        handle, auth = await raw.submit(600_000), cluster.client.auth
+        await handle.result()
+        (blob,) = await cluster.client.blobs.list(task_id=handle.task_id)
+        await purge(cluster)
+        for queue in ("q", "other"):
+            await auth.put_role(queue, [f"read queue:{queue}"])
+            await auth.put_user(queue, [queue])
+        async with Client(token=(await auth.create_token("q")).text) as client:
+            assert len(await client.blobs.get(blob.name, task_id=handle.task_id)) == 1_200_000
+        async with Client(token=(await auth.create_token("other")).text) as client:
+            with pytest.raises(PermissionDeniedError):
+                await client.blobs.get(blob.name, task_id=handle.task_id)
+
+
 async def test_a_result_that_the_history_lacks_is_an_error(cluster: LocalCluster) -> None:
+    await cluster.client.history.configure(budget_bytes=2 << 20)
     huge, erased = await raw.map([600_000, 1])
     flows = [
         await large.start(600_000, retention_ms=BRIEFLY),
@@ -119,7 +168,7 @@ async def test_a_result_that_the_history_lacks_is_an_error(cluster: LocalCluster
     await purge(cluster)
     await cluster.client.history.erase(erased.task_id)
     for handle in (huge, *flows):
-        with pytest.raises(NotFoundError, match=r"no result above 1 MiB.*set retention_ms"):
+        with pytest.raises(NotFoundError, match=r"too large for the history.*set retention_ms"):
             await handle.result()
     with pytest.raises(NotFoundError, match=r"was erased.*set retention_ms") as caught:
         await erased.result()

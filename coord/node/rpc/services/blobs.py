@@ -19,14 +19,20 @@ from coord.core.attachments.commands import (
 from coord.core.base.access import ALL_NAMES, Need, Needs, Span, Spans, Thing, Verb, beginning_with
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
-from coord.core.base.values import size_of
-from coord.core.blobs.errors import blob_changed
+from coord.core.base.refusal import Rejected
+from coord.core.base.values import Value, size_of
+from coord.core.blobs.attaching import RESULT
+from coord.core.blobs.errors import blob_changed, blob_not_found
 from coord.core.state import State
 from coord.core.tasks.queries import check_held
+from coord.core.tasks.records import serial_of
 from coord.node.codec.blobs import BlobKind
+from coord.node.history.large_results import recorded_blob
+from coord.node.history.search import LAST, find_task, find_workflow
 from coord.node.rpc.call import RETRY_AFTER_MS, Call, Method, read_method
 from coord.node.rpc.paging import MAX_PAGE_BYTES
 from coord.node.rpc.services.context import Backend, accepted, checked
+from coord.node.rpc.services.history.service import check_reader
 from coord.node.rpc.services.topics.large_values import message_blob, topic_read, topic_worked_on
 from coord.node.runtime import errors
 from coord.node.runtime.shares import Shares
@@ -150,14 +156,44 @@ class BlobService:
             checked(check_held(state, *lease, call.namespace, backend.rules.caller(call)))
         if request.topic:
             info = checked(message_blob(state, call.namespace, request))
+        elif missing := _why_not_live(state, call.namespace, request):
+            return await self._read_recorded(call, request, missing)
         else:
             info = checked(queries.find_blob(state, call.namespace, *address, held))
         if request.version and request.version != info.version:
             checked(blob_changed(request.name))
         chunk = queries.chunk_of(state, info.version, request.chunk)
+        return await self._chunk_response(call, request, info, chunk)
+
+    async def _read_recorded(
+        self, call: Call, request: pb.ReadBlobRequest, missing: Rejected
+    ) -> bytes:
+        """Return a chunk of a result that the history has, or else raise `missing`."""
+        history, namespace = self._backend.history, call.namespace
+        task_id, workflow_id, since_ms = request.task_id, request.workflow_id, history.since_ms
+        serial = min(serial_of(task_id) if task_id else request.create_revision, LAST)
+        found = await history.read(
+            lambda store: (
+                find_task(store, namespace, serial, since_ms)
+                if task_id
+                else find_workflow(store, namespace, workflow_id, since_ms, serial)
+            )
+        )
+        if found.run is not None:
+            check_reader(self._backend, call, found.run.head)
+        name, size, version, written_ms, chunks = checked(
+            recorded_blob(found, request.name) or missing
+        )
+        info = queries.BlobInfo(name, size, version, written_ms, task_id, workflow_id, RESULT)
+        chunk = chunks[request.chunk] if request.chunk < len(chunks) else None
+        return await self._chunk_response(call, request, info, chunk)
+
+    async def _chunk_response(
+        self, call: Call, request: pb.ReadBlobRequest, info: queries.BlobInfo, chunk: Value | None
+    ) -> bytes:
         if chunk is None:
             raise errors.invalid(f"the blob has no chunk {request.chunk}", "chunk")
-        blob = pb.BlobInfo(**info._asdict())
+        backend, blob = self._backend, pb.BlobInfo(**info._asdict())
         return await backend.with_values(
             call, lambda read: backend.show(pb.ReadBlobResponse(blob=blob, data=read(chunk)))
         )
@@ -180,6 +216,19 @@ class BlobService:
             after = found.after or ""
         blobs = [pb.BlobInfo(**one._asdict()) for one in found.blobs]
         return self._backend.show(pb.ListBlobsResponse(blobs=blobs, next=after))
+
+
+def _why_not_live(state: State, namespace: str, request: pb.ReadBlobRequest) -> Rejected | None:
+    """Return the error for a blob whose owner the state does not have, or None."""
+    if not request.task_id and not request.workflow_id:
+        return None
+    owner = queries.find_owner(state, namespace, request.task_id, request.workflow_id)
+    if isinstance(owner, Rejected):
+        return owner
+    is_replaced = request.workflow_id and request.create_revision not in (0, owner)
+    return (
+        blob_not_found(request.name, f"workflow {request.workflow_id!a}") if is_replaced else None
+    )
 
 
 def _owned_key(cursor: str) -> tuple[int, str]:

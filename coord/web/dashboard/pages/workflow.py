@@ -111,7 +111,7 @@ async def _load(
     try:
         return await client.workflows.get(run_id, omit_large=omit_large), None
     except NotFoundError:
-        found = await if_recorded(client.history.get(run_id, kind="workflow"))
+        found = await if_recorded(client.history.get(run_id, kind="workflow", omit_large=True))
         if found is None or found.workflow is None:
             raise
         return replace(found.workflow, input=found.input, result=found.result), found.events

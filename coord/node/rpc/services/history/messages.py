@@ -9,10 +9,16 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from coord.common.pointers import MARK, TOO_LARGE_TO_SHOW
+from coord.common.pointers import (
+    MARK,
+    MAX_INLINE_BYTES,
+    MAX_VALUE_BYTES,
+    TOO_LARGE_TO_SHOW,
+    size_behind,
+)
 from coord.core.auth.grants import Grants
 from coord.core.base.legacy_messages import error_cause
-from coord.core.base.values import Read, Value
+from coord.core.base.values import Read, Value, size_of
 from coord.core.explain.blockers import sees
 from coord.core.journal.state import Entry
 from coord.core.tasks.records import task_id_of
@@ -131,7 +137,7 @@ def run_response(
     if found.run.error and found.run.head.queue:
         response.error_cause = error_cause(found.run.error)
     if request.outcome_only:
-        _put_outcome(response, found, read)
+        _put_outcome(response, found, request, read)
         return response
     with_values = not request.omit_values and not request.offset
     if found.run.head.queue:
@@ -145,14 +151,16 @@ def run_response(
                 given = _flow_input(parts, read)
                 response.argument_names.extend(_argument_names(parts))
                 response.input_incomplete = any(one[2] is None for one in parts.before)
-            response.input, response.result = _shown(given), _shown(read(task.result))
+            response.input = _shown(given)
+            response.result = _result(read(task.result), task, request)
         items = _attempt_items(response, attempt_messages(found))
         items += _step_items(response, task, read, request)
     else:
         workflow = WorkflowBody(*found.body)
         info = WorkflowInfo(*workflow.info)
         if with_values:
-            response.input, response.result = _workflow_values(workflow, info, read)
+            given, result = _workflow_values(workflow, info, read)
+            response.input, response.result = _shown(given), _result(result, workflow, request)
         response.workflow.CopyFrom(_workflow(info, read))
         items = [(response.nodes, partial(_node, *node)) for node in workflow.nodes]
         items += [(response.events, partial(_event, event)) for event in workflow.events]
@@ -160,22 +168,43 @@ def run_response(
     return response
 
 
-def _put_outcome(response: pb.GetRunResponse, found: Found, read: Read) -> None:
+def _put_outcome(
+    response: pb.GetRunResponse, found: Found, request: pb.GetRunRequest, read: Read
+) -> None:
     if response.run.kind == TASK:
         task = TaskBody(*found.body)
         response.idempotency_key, response.merged_into = task.idempotency_key, task.merged_into
-        response.result = _shown(read(task.result))
+        response.result = _result(read(task.result), task, request)
         return
     workflow = WorkflowBody(*found.body)
     info = WorkflowInfo(*workflow.info)
     response.workflow.CopyFrom(_workflow(info, read))
-    response.result = _shown(read(info.result))
-    if workflow.results is not None:
-        results = [_read_result(one, read) for one in workflow.results]
-        if not any(one and MARK in one for one in results):
-            response.results.SetInParent()
-            for one in results:
-                response.results.results.add(result=one)
+    response.result = _result(read(info.result), workflow, request)
+    if (results := workflow.results) is None:
+        return
+    has_pointers = any(isinstance(one, bytes) and MARK in one for one in results)
+    if has_pointers and not workflow.blobs:
+        return
+    if not request.accept_pointers and (has_pointers or not _is_small(results)):
+        return
+    response.results.SetInParent()
+    size = 0
+    for at in range(request.offset if request.accept_pointers else 0, len(results)):
+        if size > MAX_INLINE_BYTES:
+            response.next_offset = at
+            return
+        data = _read_result(results[at], read)
+        response.results.results.add(result=data)
+        size += len(data) + size_behind(data) if data else 0
+
+
+def _is_small(results: Iterable[Value | None]) -> bool:
+    return sum([size_of(one or b"") for one in results]) <= MAX_INLINE_BYTES
+
+
+def _result(data: bytes, body: TaskBody | WorkflowBody, request: pb.GetRunRequest) -> bytes:
+    is_readable = body.blobs and request.accept_pointers and size_behind(data) <= MAX_VALUE_BYTES
+    return bounded(data) if is_readable else _shown(data)
 
 
 def _workflow(info: WorkflowInfo, read: Read) -> workflow_pb2.WorkflowInfo:
@@ -234,16 +263,16 @@ def _event(fields: tuple[Any, ...]) -> Message:
 
 
 def _shown(data: bytes) -> bytes:
-    """The history keeps no blobs, so it does not pass on pointers to them."""
+    """Return a value, or a note if it has pointers, which the reader could not resolve."""
     return TOO_LARGE_TO_SHOW if MARK in data else bounded(data)
 
 
 def _workflow_values(body: WorkflowBody, info: WorkflowInfo, read: Read) -> tuple[bytes, bytes]:
     given = composed(_parts(body.parts), read) if body.parts else read(body.input)
     result = TOO_LARGE_TO_SHOW if info.has_results else read(info.result)
-    if body.results is not None:
+    if body.results is not None and _is_small(body.results):
         result = as_list(list(enumerate(body.results)), read)
-    return _shown(given), _shown(result)
+    return given, result
 
 
 def _parts(rows: Iterable[tuple[Any, ...]]) -> Parts:

@@ -157,7 +157,7 @@ class HistoryService:
             )
         )
         if found.records:
-            self._check_reader(call, found.records[0].head)
+            check_reader(self._backend, call, found.records[0].head)
         if request.attempts_only:
             attempts = attempt_messages(found, self._running_lease(call, serial))
             return backend.show(attempts_response(attempts, request.offset))
@@ -197,16 +197,12 @@ class HistoryService:
         )
         return self._backend.show(response)
 
-    def _check_reader(self, call: Call, head: Head) -> None:
-        thing, name = (Thing.QUEUE, head.queue) if head.queue else (Thing.WORKFLOW, head.type)
-        self._backend.rules.check(call, reads(thing, lambda *_: (only(name),)), call)
-
     def _running_lease(self, call: Call, serial: int) -> LeaseEnd | None:
         state = self._backend.state
         task = state.tasks.get(serial)
         if task is None or task.lease is None or task.queue[0] != call.namespace:
             return None
-        self._check_reader(call, Head(0, serial, *task.queue, None))
+        check_reader(self._backend, call, Head(0, serial, *task.queue, None))
         end = LeaseEnd(*lease_end(task, task.lease, state.wall_ms, state.now_ms))
         return end._replace(ended_ms=0, outcome="running")
 
@@ -224,6 +220,12 @@ class HistoryService:
         return refusal(
             Rejected(reason, message, (("task_id" if request.task_id else kind, run_id),))
         )
+
+
+def check_reader(backend: Backend, call: Call, head: Head) -> None:
+    """Raise CallError unless the caller may read a recorded run."""
+    thing, name = (Thing.QUEUE, head.queue) if head.queue else (Thing.WORKFLOW, head.type)
+    backend.rules.check(call, reads(thing, lambda *_: (only(name),)), call)
 
 
 def _is_root(caller: Grants | None, head: Head) -> bool:
