@@ -1329,7 +1329,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.TopicSettings.dedupe_ms": "How long a message ID is remembered; 0 = not at all. The default is 10 minutes, and then the rest of a day while there is room.",
     "coord.v1.TopicSettings.drop_acknowledged": "Remove the oldest messages as soon as every subscription has finished with them.",
     "coord.v1.TopicSettings.expire_after_ms": "Delete the topic this long after its latest message or Put; 0 = never, the default.",
-    "coord.v1.TopicSettings.max_age_ms": "Retention; 0 = no limit. The defaults are 7 days, 0 and 0.",
+    "coord.v1.TopicSettings.max_age_ms": "Retention; 0 = no limit. The defaults are 7 days, 0 and 0. The default age spares messages that a subscription has not finished, up to a bound.",
     "coord.v1.TopicSettings.reject_when_full": "At max_messages or max_bytes, reject new messages instead of removing the oldest.",
     "coord.v1.Topics.Acknowledge": "Reports the outcomes of deliveries.",
     "coord.v1.Topics.Delete": "Deletes a topic with its messages and subscriptions.",

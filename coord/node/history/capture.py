@@ -30,7 +30,6 @@ from coord.node.history import workflows
 from coord.node.history.blocks import Completion, blocks_of, is_plain
 from coord.node.history.catalog import Gap, GapReason
 from coord.node.history.consumers import term_of_run, term_of_task
-from coord.node.history.large_results import blobs_of
 from coord.node.history.records import (
     HELD,
     TASK,
@@ -52,7 +51,7 @@ from coord.node.history.terms import (
     run_terms,
     term,
 )
-from coord.node.history.values import HeldValues
+from coord.node.history.values import HeldValues, blobs_of
 
 MAX_QUEUED_BYTES: Final = 32 * 1024 * 1024
 """The rows that may wait for the store. Beyond that, runs are dropped and a gap is reported."""

@@ -13,6 +13,7 @@ from coord.node.history.records import (
     WORKFLOW,
     Head,
     LeaseEnd,
+    RecordedBlob,
     TaskBody,
     WorkflowBody,
     first_field,
@@ -108,6 +109,14 @@ def find_workflow(
     conditions = Conditions(term(namespace, WORKFLOW, workflow_id), b"", since_ms, LAST)
     heads = _search(store, conditions, 1, 0).heads
     return _find(store, namespace, heads[0].serial, since_ms) if heads else Found([])
+
+
+def recorded_blob(found: Found, name: str) -> RecordedBlob | None:
+    """Return a blob of a recorded run's result."""
+    if found.run is None:
+        return None
+    body = TaskBody(*found.body) if found.run.head.queue else WorkflowBody(*found.body)
+    return next((RecordedBlob(*one) for one in body.blobs if one[0] == name), None)
 
 
 def fork_source_of(store: Store, workflow: Head) -> str:

@@ -18,9 +18,9 @@ from coord.core.workflows.definitions.model import Child, digests_of, queues_of
 from coord.core.workflows.queries import views
 from coord.core.workflows.state.records import Workflow, is_handler
 from coord.core.workflows.state.tables import FlowTables, flow_tables
-from coord.node.history.large_results import blobs_of, is_list_kept
 from coord.node.history.records import FlowInput, WorkflowBody
 from coord.node.history.terms import term
+from coord.node.history.values import blobs_of, is_list_kept
 
 _MAX_NODES: Final = 10_000
 

@@ -27,8 +27,7 @@ from coord.core.state import State
 from coord.core.tasks.queries import check_held
 from coord.core.tasks.records import serial_of
 from coord.node.codec.blobs import BlobKind
-from coord.node.history.large_results import recorded_blob
-from coord.node.history.search import LAST, find_task, find_workflow
+from coord.node.history.search import LAST, find_task, find_workflow, recorded_blob
 from coord.node.rpc.call import RETRY_AFTER_MS, Call, Method, read_method
 from coord.node.rpc.paging import MAX_PAGE_BYTES
 from coord.node.rpc.services.context import Backend, accepted, checked

@@ -14,7 +14,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "history-shows-runs-of-any-queue",
         "coord/node/rpc/services/history/service.py",
-        "self._check_reader(call, found.records[0].head)",
+        "check_reader(self._backend, call, found.records[0].head)",
         "pass",
         _RUNS,
     ),
