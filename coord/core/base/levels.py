@@ -370,6 +370,12 @@ NAMESPACE_ROLES_LEVEL: Final = 15
 """Built-in roles of the default namespace exclude the keys and blobs of namespaces with users."""
 WHOLE_ERASURE_LEVEL: Final = 15
 """The erasure of a namespace covers its sessions, versions and remaining settings."""
+HELD_MAILBOXES_LEVEL: Final = 15
+"""A mailbox is held if its agent fails after answering messages that its saved state lacks."""
+OVERDUE_MESSAGES_LEVEL: Final = 15
+"""A topic's default retention keeps the messages that a subscription has not finished."""
+LARGE_RESULTS_LEVEL: Final = 15
+"""The run history keeps results above 1 MiB."""
 FOLLOW_CODE_LEVEL: Final = 15
 """Schedules, rates and budgets follow what the connected workers declare."""
 CHECKED_BUDGETS_LEVEL: Final = 15

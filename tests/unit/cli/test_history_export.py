@@ -202,3 +202,11 @@ async def test_small_runs_come_with_their_page(cluster: LocalCluster) -> None:
     assert not {one.run.id for one in details.values()} & set(large)
     for run in page.runs:
         assert details[run.revision] == await client.history.get(run.id)
+
+
+async def test_a_large_result_is_exported_whole(cluster: LocalCluster) -> None:
+    await cluster.client.tasks.submit("q", b'"in"')
+    (task,) = await cluster.client.tasks.claim(["q"])
+    await cluster.client.tasks.complete(task, json.dumps("x" * 1_200_000).encode())
+    (case,), _ = await exported(cluster, "--queue q")
+    assert "x" * 1_200_000 in case.values()

@@ -7,6 +7,7 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from coord.common.pointers import MARK
 from coord.core.auth.grants import Grants
 from coord.core.base.access import ALL_NAMES, SOME_NAME, Need, Needs, Span, Thing, Verb, only
 from coord.core.base.bounds import check_labels, check_utf8_size, validate_name
@@ -163,7 +164,7 @@ class HistoryService:
             )
         )
         if found.records:
-            self._check_reader(call, found.records[0].head)
+            check_reader(self._backend, call, found.records[0].head)
         if request.attempts_only:
             attempts = attempt_messages(found, self._running_lease(call, serial))
             return backend.show(attempts_response(attempts, request.offset))
@@ -207,25 +208,22 @@ class HistoryService:
         self, response: pb.ListRunsResponse, runs: Iterable[Found], call: Call
     ) -> None:
         """Add runs for as long as they fit."""
-        whole, caller = pb.GetRunRequest(), self._backend.rules.caller(call)
+        whole, caller = pb.GetRunRequest(accept_pointers=True), self._backend.rules.caller(call)
         left = MAX_PAGE_BYTES - response.ByteSize()
         for found in runs:
             one = await self._backend.with_values(call, partial(run_response, found, whole, caller))
             left -= one.ByteSize()
             if left < 0 or one.next_offset:
                 return
-            response.details.append(one)
-
-    def _check_reader(self, call: Call, head: Head) -> None:
-        thing, name = (Thing.QUEUE, head.queue) if head.queue else (Thing.WORKFLOW, head.type)
-        self._backend.rules.check(call, reads(thing, lambda *_: (only(name),)), call)
+            if MARK not in one.result:  # or the caller has to download it
+                response.details.append(one)
 
     def _running_lease(self, call: Call, serial: int) -> LeaseEnd | None:
         state = self._backend.state
         task = state.tasks.get(serial)
         if task is None or task.lease is None or task.queue[0] != call.namespace:
             return None
-        self._check_reader(call, Head(0, serial, *task.queue, None))
+        check_reader(self._backend, call, Head(0, serial, *task.queue, None))
         end = LeaseEnd(*lease_end(task, task.lease, state.wall_ms, state.now_ms))
         return end._replace(ended_ms=0, outcome="running")
 
@@ -243,6 +241,12 @@ class HistoryService:
         return refusal(
             Rejected(reason, message, (("task_id" if request.task_id else kind, run_id),))
         )
+
+
+def check_reader(backend: Backend, call: Call, head: Head) -> None:
+    """Raise CallError unless the caller may read a recorded run."""
+    thing, name = (Thing.QUEUE, head.queue) if head.queue else (Thing.WORKFLOW, head.type)
+    backend.rules.check(call, reads(thing, lambda *_: (only(name),)), call)
 
 
 def _is_root(caller: Grants | None, head: Head) -> bool:
