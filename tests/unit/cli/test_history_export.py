@@ -205,8 +205,13 @@ async def test_small_runs_come_with_their_page(cluster: LocalCluster) -> None:
 
 
 async def test_a_large_result_is_exported_whole(cluster: LocalCluster) -> None:
-    await cluster.client.tasks.submit("q", b'"in"')
-    (task,) = await cluster.client.tasks.claim(["q"])
-    await cluster.client.tasks.complete(task, json.dumps("x" * 1_200_000).encode())
+    agent = Agent(queue="q")
+
+    @agent.task()
+    async def write(size: int) -> str:
+        return "x" * size
+
+    async with cluster.work(agent):
+        await (await write.submit(1_200_000)).result()
     (case,), _ = await exported(cluster, "--queue q")
     assert "x" * 1_200_000 in case.values()
