@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, NoReturn, Protocol, TypeVar
 
 from agentnode.base.held import HeldTask
 from agentnode.base.lending import LendSlot, keep_slot
+from agentnode.base.live_waits import LiveWaits
 from agentnode.base.ports import (
     AuthApi,
     FlowsApi,
@@ -66,6 +67,7 @@ class ContextServices:
     warnings: TaskWarnings = field(default_factory=TaskWarnings)
     # `with lend_slot(held):` lets the worker run another task while the handler waits in the block.
     lend_slot: LendSlot = keep_slot
+    live_waits: LiveWaits | None = None  # None: every wait suspends the task
     observe: Callable[[Observation], None] | None = None
     # Tests crash the worker here: before and after each command that writes its own journal entry.
     pass_point: Callable[[str], Awaitable[None]] | None = None

@@ -24,6 +24,7 @@ from typing import Any, Protocol, TypeVar, cast
 
 from agentnode.base.held import CancelReason, HeldTask, Loss, margin_s
 from agentnode.base.lending import Lender
+from agentnode.base.live_waits import LiveWaits
 from agentnode.base.logs import escape_by_default, get_logger
 from agentnode.base.lost_hooks import warn_of_lost_hooks
 from agentnode.base.outage import Outage
@@ -167,6 +168,7 @@ class Worker:
         self._unsettled: dict[tuple[str, int], HeldTask] = {}
         self._debugged_s = 0.0  # the time spent at breakpoints, which a `PauseGuard` counts
         self._charges = Reporter(client.limits, self._unsettled)
+        self._live_waits = LiveWaits(self._work, self._charges.report)
         self._all_settled = asyncio.Event()
         self._all_settled.set()
         self._stuck: dict[tuple[str, int], str] = {}  # tasks whose handlers do not end
@@ -256,6 +258,7 @@ class Worker:
             flows=self._client.workflows,
             client=lambda: cast(Client, self._client),
             lend_slot=Lender(asyncio.get_running_loop(), self._lend_slot).lent,
+            live_waits=self._live_waits,
         )
         describing = asyncio.create_task(self._types.run())
         routing = asyncio.create_task(self._events.run(self._offer.settled))
@@ -354,6 +357,7 @@ class Worker:
 
     def _lend_slot(self, held: HeldTask, lent: bool) -> None:
         self._work.lend_slot(held.claim, lent)
+        self._live_waits.assign_slots()
 
     def _lost(self, lost: LostTask) -> None:
         """Cancel the handler of a task whose lease is over, as the stream reports."""
@@ -426,6 +430,7 @@ class Worker:
         finally:
             self._offer.handler_ended(held)
             self._work.free_slot(held.claim)
+            self._live_waits.ended(held)
 
     async def _wait_for_stuck(self, held: HeldTask, handler: asyncio.Task[Outcome]) -> None:
         """Wait for a handler that ignores its cancellation. It keeps its slot, and everybody can
@@ -487,6 +492,10 @@ class Worker:
                 self._log.warning("claim arrived too late", **about)
                 await self._settlement.confirm_stop(held)
                 return None
+            if self._live_waits.is_crowded and not await self._live_waits.admit(held):
+                held.settling = True
+                await self._settlement.give_back(held)
+                return None
             token = claim.fencing_token
             self._log.debug("task started", **about, type=claim.type, fencing_token=token)
             started_at = loop.time()
@@ -534,22 +543,25 @@ class Worker:
         limits_ms = [self._runner.timeout_ms(held), held.claim.attempt_timeout_ms]
         limit_ms = min((limit for limit in limits_ms if limit), default=0)
         if limit_ms:
-            self._time_out(limit_ms / 1000, handler, held, f"after {limit_ms} ms")
+            self._time_out(limit_ms / 1000, handler, held, limit_ms)
         held.on_end_by(lambda: _cancel_in_time(handler, held))
         return handler
 
     def _time_out(
-        self, left_s: float, handler: asyncio.Task[Outcome], held: HeldTask, why: str
+        self, left_s: float, handler: asyncio.Task[Outcome], held: HeldTask, limit_ms: int
     ) -> None:
-        """Cancel a handler after this time, not counting the time spent at breakpoints."""
+        """Cancel a handler after this time, not counting the time spent at breakpoints. The
+        limit starts again after a live wait, as it does after a suspension."""
         before_s = self._debugged_s
 
         def expire() -> None:
             if self._debugged_s > before_s:
                 # A pause may still be going on, so wait until the guard has looked again.
-                self._time_out(max(self._debugged_s - before_s, 1.0), handler, held, why)
+                self._time_out(max(self._debugged_s - before_s, 1.0), handler, held, limit_ms)
+            elif (used_s := max(0, clock.now_s() - held.continued_s)) < limit_ms / 1000:
+                self._time_out(max(limit_ms / 1000 - used_s, 0.001), handler, held, limit_ms)
             else:
-                held.cancel(CancelReason.TIMEOUT, why)
+                held.cancel(CancelReason.TIMEOUT, f"after {limit_ms} ms")
 
         _unless_done(left_s, handler, expire)
 
@@ -585,6 +597,7 @@ class Worker:
     async def _drain(self, taking: asyncio.Task[None]) -> None:
         """Ask for no more tasks, and end those that are here."""
         leaving = asyncio.create_task(self._work.stop())
+        self._live_waits.drain()
         try:
             await self._finish()
             # Tasks that were already on their way are given back as they arrive.

@@ -9,7 +9,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class SuspendRequest(_message.Message):
-    __slots__ = ("header", "task_id", "fencing_token", "key", "signals", "timeout_ms", "keep_concurrency", "journal_length")
+    __slots__ = ("header", "task_id", "fencing_token", "key", "signals", "timeout_ms", "keep_concurrency", "journal_length", "keep_alive", "suspend_now")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -18,6 +18,8 @@ class SuspendRequest(_message.Message):
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     KEEP_CONCURRENCY_FIELD_NUMBER: _ClassVar[int]
     JOURNAL_LENGTH_FIELD_NUMBER: _ClassVar[int]
+    KEEP_ALIVE_FIELD_NUMBER: _ClassVar[int]
+    SUSPEND_NOW_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
     fencing_token: int
@@ -26,15 +28,21 @@ class SuspendRequest(_message.Message):
     timeout_ms: int
     keep_concurrency: bool
     journal_length: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., key: _Optional[str] = ..., signals: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., keep_concurrency: _Optional[bool] = ..., journal_length: _Optional[int] = ...) -> None: ...
+    keep_alive: bool
+    suspend_now: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., key: _Optional[str] = ..., signals: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., keep_concurrency: _Optional[bool] = ..., journal_length: _Optional[int] = ..., keep_alive: _Optional[bool] = ..., suspend_now: _Optional[bool] = ...) -> None: ...
 
 class SuspendResponse(_message.Message):
-    __slots__ = ("header", "ended")
+    __slots__ = ("header", "ended", "kept_alive", "run_bytes")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ENDED_FIELD_NUMBER: _ClassVar[int]
+    KEPT_ALIVE_FIELD_NUMBER: _ClassVar[int]
+    RUN_BYTES_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     ended: _journal_pb2.JournalEntry
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., ended: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ...) -> None: ...
+    kept_alive: bool
+    run_bytes: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., ended: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ..., kept_alive: _Optional[bool] = ..., run_bytes: _Optional[int] = ...) -> None: ...
 
 class SignalRequest(_message.Message):
     __slots__ = ("header", "task_id", "name", "value", "signal_id", "receipt", "follow_replaced")

@@ -67,7 +67,7 @@ class HeldLease(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class ServerMessage(_message.Message):
-    __slots__ = ("answers", "assignments", "lost", "unused", "stopped", "closing", "leader_address", "welcome", "term", "ending", "alive_clock_ms", "sessions", "on_hold", "pauses")
+    __slots__ = ("answers", "assignments", "lost", "unused", "stopped", "closing", "leader_address", "welcome", "term", "ending", "alive_clock_ms", "sessions", "on_hold", "pauses", "wakeups")
     ANSWERS_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
@@ -82,6 +82,7 @@ class ServerMessage(_message.Message):
     SESSIONS_FIELD_NUMBER: _ClassVar[int]
     ON_HOLD_FIELD_NUMBER: _ClassVar[int]
     PAUSES_FIELD_NUMBER: _ClassVar[int]
+    WAKEUPS_FIELD_NUMBER: _ClassVar[int]
     answers: _containers.RepeatedCompositeFieldContainer[WorkAnswer]
     assignments: _containers.RepeatedCompositeFieldContainer[Assignment]
     lost: _containers.RepeatedCompositeFieldContainer[LeaseLost]
@@ -96,7 +97,8 @@ class ServerMessage(_message.Message):
     sessions: int
     on_hold: bool
     pauses: _containers.RepeatedCompositeFieldContainer[LeasePause]
-    def __init__(self, answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[LeaseLost, _Mapping]]] = ..., unused: _Optional[_Iterable[int]] = ..., stopped: _Optional[bool] = ..., closing: _Optional[bool] = ..., leader_address: _Optional[str] = ..., welcome: _Optional[bool] = ..., term: _Optional[int] = ..., ending: _Optional[_Iterable[_Union[LeaseEnding, _Mapping]]] = ..., alive_clock_ms: _Optional[int] = ..., sessions: _Optional[int] = ..., on_hold: _Optional[bool] = ..., pauses: _Optional[_Iterable[_Union[LeasePause, _Mapping]]] = ...) -> None: ...
+    wakeups: _containers.RepeatedCompositeFieldContainer[LeaseWakeup]
+    def __init__(self, answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[LeaseLost, _Mapping]]] = ..., unused: _Optional[_Iterable[int]] = ..., stopped: _Optional[bool] = ..., closing: _Optional[bool] = ..., leader_address: _Optional[str] = ..., welcome: _Optional[bool] = ..., term: _Optional[int] = ..., ending: _Optional[_Iterable[_Union[LeaseEnding, _Mapping]]] = ..., alive_clock_ms: _Optional[int] = ..., sessions: _Optional[int] = ..., on_hold: _Optional[bool] = ..., pauses: _Optional[_Iterable[_Union[LeasePause, _Mapping]]] = ..., wakeups: _Optional[_Iterable[_Union[LeaseWakeup, _Mapping]]] = ...) -> None: ...
 
 class WorkAnswer(_message.Message):
     __slots__ = ("sequence", "results", "failure")
@@ -151,6 +153,16 @@ class LeaseEnding(_message.Message):
     grace_ms: int
     reason: str
     def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., grace_ms: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class LeaseWakeup(_message.Message):
+    __slots__ = ("task_id", "fencing_token", "must_suspend")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    MUST_SUSPEND_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    fencing_token: int
+    must_suspend: bool
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., must_suspend: _Optional[bool] = ...) -> None: ...
 
 class LeasePause(_message.Message):
     __slots__ = ("task_id", "fencing_token", "paused")

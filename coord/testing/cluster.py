@@ -63,6 +63,9 @@ class LocalCluster:
     `roles` enables access control, as in a secured cluster. Workers then run as a user with only
     those roles, such as `["worker", "submitter"]`, and `client` is an administrator.
 
+    Every wait suspends its task, so that the handler is replayed as it would be after a crash. With
+    `keep_alive`, workers keep handlers alive through short waits, as real ones do in long runs.
+
     While the cluster runs, every client without explicit endpoints connects to it, in any thread,
     regardless of COORD_ENDPOINTS or a credentials file.
     """
@@ -75,7 +78,9 @@ class LocalCluster:
         crash_at: int | None = None,
         start: datetime = START,
         roles: Iterable[str] = (),
+        keep_alive: bool = False,
     ) -> None:
+        self._keep_alive = keep_alive
         self.seed = seed
         self._crashes = Crashes(seed, to_permille(crash_permille), crash_at)
         self._replays = Replays()
@@ -155,6 +160,7 @@ class LocalCluster:
             replays=self._replays,
             end_session=self._client.sessions.close,
             credentials=Credentials(self._worker_token),
+            keep_alive=self._keep_alive,
         )
         self._fleets.append(fleet)
         return Workers(fleet)

@@ -31,6 +31,7 @@ def _written(item: JournalWrite) -> str:
 _TOLD: Final[dict[str, Callable[..., str]]] = {
     "write": lambda task, items: " and ".join(map(_written, items)),
     "suspend": lambda task, key, *_: f"the wait {split_key(key)[0]!r}" if key else "the waits",
+    "_suspend_or_keep": lambda task: "the waits",
     "charge": lambda task, *_: f"the charges of {task.type or task.task_id}",
     "complete": lambda task, *_: f"the result of {task.type or task.task_id}",
     "restart": lambda task, *_: f"the restart of {task.type or task.task_id}",

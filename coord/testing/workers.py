@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import contextvars
 import itertools
+import math
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any, Final, cast
@@ -130,6 +131,7 @@ class Process:
 
     async def _work(self, client: Client) -> None:
         self._worker = Worker(self._exposed(client), self._new_runner(client), self._config)
+        self._worker._live_waits.min_entries = 0 if self._fleet.keep_alive else math.inf
         await self._worker.run()
 
     def _new_runner(self, client: Client) -> MortalRunner:
@@ -184,8 +186,9 @@ class Fleet:
         replays: Replays,
         end_session: Callable[[int], Coroutine[Any, Any, None]],
         credentials: Credentials,
+        keep_alive: bool,
     ) -> None:
-        self.registry, self.config = registry, config
+        self.registry, self.config, self.keep_alive = registry, config, keep_alive
         self.connect, self.time, self.crashes = connect, time, crashes
         self.credentials, self.replays = credentials, replays
         self._end_session = end_session

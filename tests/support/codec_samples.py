@@ -1280,6 +1280,13 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
         WaitTask("t1", 2, "", (), 3, journal_length=4),
     ),
     (
+        K.WAIT_TASK,
+        wait_pb2.SuspendRequest(
+            header=HEADER, task_id="t1", key="w", timeout_ms=3, keep_alive=True, suspend_now=True
+        ),
+        WaitTask("t1", 0, "w", (), 3, keep_alive=True, suspend_now=True),
+    ),
+    (
         K.ERASE_RUNS,
         history_pb2.EraseRunsRequest(header=HEADER, workflow_id="w", name="n"),
         EraseRuns(workflow_id="w", name="n"),

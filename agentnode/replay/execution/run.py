@@ -273,8 +273,7 @@ class Run:
             return await self.rules.failures.prepare_retry(outcome) if is_retried else outcome
         finally:
             try:
-                activity = self.held.activity
-                if self.locks or self.files or activity.has_locks or activity.commands:
+                if self.holds_resources():
                     await self._leave()
             finally:
                 self._free()
@@ -629,6 +628,10 @@ class Run:
         if self.held.activity.delays_suspension():
             return True
         return self.locks is not None and self.locks.delays_suspension()
+
+    def holds_resources(self) -> bool:
+        activity = self.held.activity
+        return bool(self.locks or self.files or activity.has_locks or activity.commands)
 
     def waiting_begins(self) -> None:
         """Start the grace period again. A branch that has outlived the handler cannot wait, because

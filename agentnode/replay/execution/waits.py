@@ -5,7 +5,10 @@ overlap other calls are ended by the worker. It notes their deadlines in the jou
 signals while steps run. Then it suspends the task until any signal or the first deadline.
 
 A wait for a mailbox is a wait for the signal `$mailbox:NAME`. A message only resumes its task, and
-the worker then moves the message into the journal, as the end of that wait."""
+the worker then moves the message into the journal, as the end of that wait.
+
+A run with a long journal first asks to be kept alive (`agentnode.base.live_waits`). Its calls are
+held back meanwhile, as if it were suspended, and the cluster pushes its wake-up."""
 
 from __future__ import annotations
 
@@ -20,6 +23,7 @@ from itertools import filterfalse
 from typing import Any, Final, NamedTuple, Protocol
 
 from agentnode.base.held import HeldTask
+from agentnode.base.live_waits import LiveWait, LiveWaits
 from agentnode.base.logs import get_logger
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite, WaitsApi
 from agentnode.base.services import ContextServices, confirm, exposed
@@ -40,6 +44,7 @@ _NO_SIGNAL: Final = ("agentnode.no-signal",)  # looking for it records a timeout
 _MAX_NAMES: Final = 16
 _QUESTION: Final = "$question:"  # see `coord.core.events.of_tasks`
 _OUTDATED: Final = "$outdated:"  # see `coord.core.tasks.mail`
+_APPROVAL: Final = "$approval:"
 _POLL_S: Final = (0.05, 2.0)  # a tenth of the time waited so far, within these bounds
 _FEW_WAITS: Final = 16
 
@@ -51,27 +56,29 @@ def grace_for(pending: int) -> float:
 
 
 class Suspension(NamedTuple):
-    """A request to the cluster: the arguments of `Tasks.suspend`."""
+    """A request to the cluster: the arguments of `Tasks.suspend`. With `live`, it asks to keep
+    the handler alive."""
 
     key: str
     signals: Sequence[str]
     wait_ms: int | None
     keep_concurrency: bool = False
     journal_length: int | None = None
+    live: LiveWait | None = None
 
 
-async def suspend(held: HeldTask, api: WaitsApi, request: Suspension) -> JournalEntry | None:
-    """Return how a wait has ended, or None if the task is now suspended and no longer held. This
-    makes one request, and raises its CoordError."""
-    call = partial(
-        api.suspend,
-        held.claim,
-        request.key,
-        request.signals,
-        wait_ms=request.wait_ms,
-        keep_concurrency=request.keep_concurrency,
-        journal_length=request.journal_length,
-    )
+async def suspend(
+    held: HeldTask, api: WaitsApi, request: Suspension, live_waits: LiveWaits | None = None
+) -> JournalEntry | None:
+    """Return how a wait has ended, or None if the task is now kept alive, or suspended and no
+    longer held. This makes one request, and raises its CoordError."""
+    key, signals, wait_ms, keeps, length, live = request
+    options: dict[str, Any] = {"keep_concurrency": keeps, "journal_length": length}
+    if live is None or live_waits is None:
+        call = partial(api.suspend, held.claim, key, signals, wait_ms=wait_ms, **options)
+    else:
+        options |= {"key": key, "signals": signals, "timeout_ms": wait_ms}
+        call = partial(live_waits.request, held, live, **options)
     if request.wait_ms == 0:
         return await call()
     held.settling = True  # the end of the lease is what this asks for
@@ -79,7 +86,7 @@ async def suspend(held: HeldTask, api: WaitsApi, request: Suspension) -> Journal
         entry = await call()
     finally:
         held.settling = False
-    if entry is None:
+    if entry is None and (live is None or live.size is None):
         held.lost = True
         held.cancel_detail = "the task is already suspended, but its handler kept running"
     return entry
@@ -150,6 +157,9 @@ class Handler(Protocol):
     def has_busy_lock(self) -> bool:
         """Return whether a branch in a `ctx.lock` block may continue without any wait ending."""
 
+    def holds_resources(self) -> bool:
+        """Return whether it has used locks, workspaces or commands, which a suspension ends."""
+
     def release_calls(self, suspended_for: str | None) -> None:
         """Let calls start again, or unwind the handler if the task was suspended."""
 
@@ -176,6 +186,7 @@ class Waits:
         self._changed = asyncio.Event()
         self._polled_s = -math.inf
         self._since_s = 0.0
+        self._alive_since_s: float | None = None  # while the pending waits have stayed the same
         self._warned: set[str] = set()
         self.cancelling = 0  # waits whose cancellation is being recorded
         # The signals with which a person answers an adapter, each with those to refuse meanwhile.
@@ -190,6 +201,7 @@ class Waits:
         """Begin a wait."""
         self._pending[wait] = None
         self._since_s, self._polled_s = clock.now_s(), -math.inf
+        self._alive_since_s = None
         self._changed.set()
         if self._driver is None:
             self._driver = self._journal.start(self._drive())
@@ -197,6 +209,7 @@ class Waits:
     def withdraw(self, wait: Pending) -> None:
         """Forget a wait that was cancelled."""
         self._pending.pop(wait, None)
+        self._alive_since_s = None
         self._changed.set()
 
     def wake(self) -> None:
@@ -365,7 +378,10 @@ class Waits:
             await confirm(self._held, self._services)
 
     async def _request(self, request: Suspension) -> JournalEntry | None:
-        return await insist(self._held, partial(suspend, self._held, self._services.waits, request))
+        held, services = self._held, self._services
+        return await insist(
+            held, partial(suspend, held, services.waits, request, services.live_waits)
+        )
 
     # ---- mailboxes
 
@@ -507,19 +523,77 @@ class Waits:
                 is_suspended = await self._journal.in_order(partial(self._request, request)) is None
             elif is_shared:
                 length = self._journal.length_read
-                request = Suspension("", self._marked(names)[:_MAX_NAMES], left_ms, keeps, length)
+                marked, live = self._marked(names)[:_MAX_NAMES], self._live_wait(names)
+                request = Suspension("", marked, left_ms, keeps, length, live)
                 is_suspended = await self._request(request) is None
             else:
                 wait = min(waits, key=_deadline_ms)
                 signals = (*wait.signals, *self._marked(wait.signals, only=True))
                 request = Suspension(wait.slot.key, signals, left_ms, keeps)
+                request = request._replace(live=self._live_wait(names))
                 is_suspended = await self._ask(wait, request)
+            if is_suspended and request.live is not None and request.live.size is not None:
+                is_suspended = await self._stay_alive(request, request.live)
             if is_suspended:
                 awaited = [name for name in request.signals if not name.startswith(_OUTDATED)]
                 plain = [name.removeprefix(_QUESTION) for name in awaited]
                 waits_for = " or ".join(dict.fromkeys(plain)) or f"{left_ms} ms"
         finally:
             self._handler.release_calls(waits_for)
+
+    def _alive_left_s(self) -> float:
+        """Return how much longer the handler may be kept alive for the pending waits."""
+        if (live_waits := self._services.live_waits) is None:
+            return 0
+        limit_s, since_s = live_waits.limit_s(self._held, self._journal.length), self._alive_since_s
+        return limit_s if since_s is None else since_s + limit_s - clock.now_s()
+
+    def _live_wait(self, names: Sequence[str]) -> LiveWait | None:
+        """Return a request to keep the handler alive, if a wait may end soon. A person's answer
+        does not, and only a suspension publishes the question."""
+        left_s = self._alive_left_s()
+        if left_s <= 0 or self._handler.holds_resources():
+            return None
+        if any(name in self.questions or name.startswith(_APPROVAL) for name in names):
+            return None
+        is_soon = bool(names) or (self._left_ms() or 0) <= left_s * 1_000
+        return LiveWait(self._changed.set) if is_soon else None
+
+    async def _stay_alive(self, request: Suspension, live: LiveWait) -> bool:
+        """Wait until a wait may end and a slot is free, or suspend the task. Return whether it is
+        suspended."""
+        held, live_waits, waits = self._held, self._services.live_waits, list(self._pending)
+        assert live_waits is not None
+        left_s = self._alive_left_s()
+        self._alive_since_s = self._alive_since_s or clock.now_s()
+        with live_waits.keeping(held, live):
+            until_s = clock.now_s() + left_s
+            self._lend_slot(True)
+            while not (is_woken := self._changed.is_set() or self._is_deadline_due()):
+                if live.must_suspend or held.lost or (rest_s := until_s - clock.now_s()) <= 0:
+                    break
+                await self._nap(rest_s)
+            continues = is_woken and not (live.must_suspend or held.lost)
+            if continues:
+                self._lend_slot(False)
+                await asyncio.sleep(0)  # the lender acts in the next iteration of the loop
+                slot_s = live_waits.limit_s(held, self._journal.length) / 10  # about a replay
+                continues = await live_waits.resume(held, slot_s) and not live.must_suspend
+            if continues or waits != list(self._pending):  # or the handler has cancelled a wait
+                for wait in waits:
+                    wait.has_mail = None
+                self._polled_s = -math.inf
+                return False
+            live.must_suspend = True
+            return (
+                await self._ask(waits[0], request)
+                if request.key
+                else (await self._request(request) is None)
+            )
+
+    def _is_deadline_due(self) -> bool:
+        now_ms = self.now_ms()
+        return any(_deadline_ms(wait) <= now_ms for wait in self._pending)
 
     async def interrupt(self, key: str) -> None:
         """Suspend the task for a moment, although steps may be running. They run again afterwards,

@@ -176,6 +176,11 @@ class Journal:
             entry = await write()
             return None if entry is None else Recorded(self.next_position(), entry)
 
+    @property
+    def length(self) -> int:
+        """Roughly the number of entries."""
+        return self._position
+
     def next_position(self) -> int:
         """Return a position after those of all entries so far."""
         self._position += 1

@@ -16,11 +16,12 @@ from typing import Any, Final
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.journal_types import JournalEntry
+from coord.client.tasks.convert import checked, groups, item_results, journal_entry, size_of
 from coord.client.session import Session
 from coord.client.tasks.admission import Admission
 from coord.client.tasks.claims import claimed_task
 from coord.client.tasks.emitting import Emitter
-from coord.client.tasks.held import HeldTasks
+from coord.client.tasks.held import SUSPEND, HeldTasks
 from coord.client.tasks.loading import loaded
 from coord.client.tasks.methods import EMIT, HEARTBEAT
 from coord.client.tasks.slots import Key, Slots
@@ -30,7 +31,7 @@ from coord.client.transport.errors import ClientClosedError, CoordError, Session
 from coord.client.transport.retry import Deadline
 from coord.client.types import ClaimedTask, EndingTask, LostTask, TaskHandle, TaskState
 from coord.common import clock
-from coord.pb import common_pb2
+from coord.pb import common_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
 from coord.pb.output_pb2 import EmitItem, EmitRequest
 
@@ -69,6 +70,7 @@ class Work(HeldTasks):
         self._on_hold = on_hold
         self._on_pause = on_pause
         self._pauses: dict[Key, bool] = {}  # not reported yet
+        self._on_wakeup: dict[Key, Callable[[bool], object]] = {}
         self._is_on_hold = False
         self._slots = Slots(terms.slots)
         told = Listener(
@@ -82,6 +84,7 @@ class Work(HeldTasks):
             self._changed,
             self._know_hold,
             self._know_pause,
+            self._wake_up,
         )
         self._link = WorkLink(core, terms, self._slots, told)
         self._admission = Admission(
@@ -199,6 +202,35 @@ class Work(HeldTasks):
             journal_length=journal_length,
             timeout_ms=timeout_ms,
         )
+
+    async def _suspend_or_keep(
+        self, task: ClaimedTask, *, on_wakeup: Callable[[bool], object] | None, **request: Any
+    ) -> tuple[JournalEntry | None, int | None]:
+        """Send a SuspendRequest with `keep_alive` or, without `on_wakeup`, with `suspend_now`.
+        Return the end of the wait, and the size of the run if it is kept alive."""
+        key = task.task_id, task.fencing_token
+        await self._emitter.flush({key}, self._core.deadline(None).remaining_s / 2)
+        if on_wakeup is not None and key in self._leases:
+            self._on_wakeup[key] = on_wakeup
+
+        def build(header: common_pb2.RequestHeader) -> wait_pb2.SuspendRequest:
+            return wait_pb2.SuspendRequest(
+                header=header,
+                task_id=task.task_id,
+                fencing_token=task.fencing_token,
+                keep_alive=on_wakeup is not None,
+                suspend_now=on_wakeup is None,
+                **request,
+            )
+
+        reply = await self._core.write(SUSPEND, build, None)
+        ended = journal_entry(reply.ended) if reply.HasField("ended") else None
+        return ended, reply.run_bytes if reply.kept_alive else None
+
+    @property
+    def _spare_slots(self) -> int:
+        """This is negative while more tasks are active than there are slots."""
+        return self._slots.total - self._slots.active
 
     def keep_slot(self, task: ClaimedTask | TaskHandle) -> None:
         """Keep a task's slot occupied after its result is sent, until `free_slot` is called."""
@@ -341,6 +373,7 @@ class Work(HeldTasks):
     def _forget(self, key: Key) -> bool:
         """Forget a task that is not held any more. Return False if it was forgotten already."""
         self._pauses.pop(key, None)
+        self._on_wakeup.pop(key, None)
         self._emitter.forget(key)
         return self._leases.pop(key, None) is not None
 
@@ -400,6 +433,10 @@ class Work(HeldTasks):
             self._pauses[key] = paused
         if key not in self._arrived and key not in self._loading:
             self._report_pause(key)
+
+    def _wake_up(self, key: Key, must_suspend: bool) -> None:
+        if (on_wakeup := self._on_wakeup.get(key)) is not None:
+            on_wakeup(must_suspend)
 
     def _report_pause(self, key: Key) -> None:
         if key in self._pauses and self._on_pause is not None:

@@ -362,6 +362,8 @@ REQUEST_IDS_LEVEL: Final = 15
 """Approval nodes have request IDs, and a decision on a repeated request needs its ID."""
 GATING_LEVEL: Final = 15
 """A new definition is refused if a node ignores the decision of an approval that it follows."""
+LIVE_WAITS_LEVEL: Final = 15
+"""A worker may keep a task and its handler through a short wait."""
 ORPHANS_LEVEL: Final = 15
 """A child records that its parent awaits it, and pauses while that parent is dead."""
 KEPT_MAILBOXES_LEVEL: Final = 15

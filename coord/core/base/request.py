@@ -38,6 +38,7 @@ class EventKind(IntEnum):
     KV_CHANGED = 7  # subject: key, latin-1
     LEVEL_RAISED = 8  # subject: decimal level
     TASK_PAUSE_CHANGED = 9  # subject: task_id; it concerns the descendants too
+    TASK_WOKEN = 10  # subject: task_id; its live wait may be able to end
 
 
 class Event(NamedTuple):

@@ -32,6 +32,7 @@ from coord.core.journal.packing import (
 )
 from coord.core.locks.of_runs import end_block
 from coord.core.tasks.accounting import grow_journal
+from coord.core.tasks.attempts import keeping_alive
 from coord.core.tasks.events import Change
 from coord.core.tasks.mail import MAILBOX
 from coord.core.tasks.records import Task
@@ -467,6 +468,11 @@ def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> 
         task.dialect = lease.dialect
     if lease is not None and entry.attempt:
         tables.tasks.releases.note_entry(ctx.level, task, entry.key, entry.marks)
+    if lease is not None and lease.wait is not None:
+        if entry.state in _SIGNALS:
+            keeping_alive.signalled(ctx, task, lease, entry.signal)
+        elif entry.attempt:
+            keeping_alive.end(ctx, tables.tasks, task, lease)
     number = journal.last + 1
     journal.note(number, entry)
     if journal.approvals:

@@ -75,6 +75,9 @@ def _look(ctx: Context, tables: MailboxTables, name: Name, *, by_timer: bool) ->
             _postpone(ctx, tables, name, 1)  # cluster time stands still until the hold is lifted
         elif _has_message(ctx, tables, name):
             _deliver(ctx, tables, name, agent, by_timer)
+    live_waits = tables.tasks.live_waits
+    if name in live_waits.by_mailbox and not ctx.on_hold and _has_message(ctx, tables, name):
+        live_waits.announce_message(ctx, name)
     mailbox = tables.mailboxes.get(name)
     if mailbox and not (mailbox.check_at_ms or mailbox.paused_by or instance_of(tables, name)):
         tables.mailboxes.remove(name)

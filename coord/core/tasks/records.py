@@ -161,6 +161,7 @@ class Lease:
     # What its claim has pinned to a version: 1 for the task, and 1 for each workflow around it.
     pinned: int = 0
     dialect: str = ""  # of the journals that its worker writes
+    wait: Wait | None = None  # see `coord.core.tasks.attempts.keeping_alive`
     queued_ms: int = field(default=0, compare=False)  # only for the response; not stored
 
 
@@ -313,9 +314,11 @@ def _lease_row(lease: Lease) -> Row:
         lease.attempt_ends_at_ms,
         lease.progress_due_at_ms,
     )
-    if lease.uses or lease.pinned or lease.dialect:
+    if lease.uses or lease.pinned or lease.dialect or lease.wait:
         uses = tuple([_use_row(key, use) for key, use in sorted((lease.uses or {}).items())])
         row_with_uses = (*row, lease.charged, uses)
+        if lease.wait:
+            return (*row_with_uses, lease.pinned, lease.dialect, tuple(lease.wait))
         if lease.dialect:
             return (*row_with_uses, lease.pinned, lease.dialect)
         return (*row_with_uses, lease.pinned) if lease.pinned else row_with_uses
@@ -337,6 +340,9 @@ def _lease_in(row: GivenRow) -> Lease:
         lease.pinned = row[8]
     if len(row) > 9:
         lease.dialect = _shared(row[9])
+    if len(row) > 10:
+        key, names, ends_at_ms, keeps = row[10]
+        lease.wait = Wait(key, tuple(names), ends_at_ms, keeps)
     if len(row) > 7 and row[7]:
         lease.uses = {(name, number): LimitUse(*use) for name, number, *use in row[7]}
     return lease

@@ -26,6 +26,7 @@ from coord.core.tasks.extensions import Extensions
 from coord.core.tasks.family import Family
 from coord.core.tasks.flows import Flows
 from coord.core.tasks.input_sizes import InputSizes
+from coord.core.tasks.live_waits import LiveWaits
 from coord.core.tasks.mail import Mail
 from coord.core.tasks.overlap import Schedules
 from coord.core.tasks.prefixes import OwnedPrefixes
@@ -83,6 +84,7 @@ class TaskTables:
         "left_journals",
         "left_journals_size",
         "locks",
+        "live_waits",
         "mail",
         "namespace_quotas",
         "other_bytes",
@@ -155,6 +157,7 @@ class TaskTables:
         self.elsewhere = NamespaceUse()  # of all of them together
         self.other_bytes: dict[str, int] = {}  # that other domains hold in each namespace
         self.mail = Mail()
+        self.live_waits = LiveWaits()
         # By queue and key: see `coord.core.tasks.queues.exclusion`.
         self.key_holders: dict[tuple[Name, str], tuple[int, ...]] = {}
         self.tasks_size = 0  # bytes of all tasks and tombstones: coord.core.tasks.accounting

@@ -10,7 +10,9 @@ A timeout only makes the task ready again. Its entry is written when the next ho
 wait has timed out even if a signal has arrived meanwhile.
 
 A handler that waits for several things at the same time suspends its task without a key. Any signal
-resumes it, and the next holder decides which of its waits has ended."""
+resumes it, and the next holder decides which of its waits has ended.
+
+A worker may ask to keep its handler alive instead: see `coord.core.tasks.attempts.keeping_alive`."""
 
 from __future__ import annotations
 
@@ -35,14 +37,15 @@ from coord.core.base.levels import (
     APPROVALS_LEVEL,
     CHILDREN_LEVEL,
     IDLE_RESTART_LEVEL,
+    LIVE_WAITS_LEVEL,
     REQUEST_IDS_LEVEL,
     RUN_LOCKS_LEVEL,
 )
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
-from coord.core.base.values import Value
-from coord.core.domain import CommandSpec, Domain, always, compression_trim, under_way
+from coord.core.base.values import Value, size_of
+from coord.core.domain import CommandSpec, Domain, Trim, always, compression_trim, under_way
 from coord.core.journal.approvals import approval_in
 from coord.core.journal.queries import unsealing_us
 from coord.core.journal.state import (
@@ -56,6 +59,7 @@ from coord.core.journal.state import (
     set_outcome,
 )
 from coord.core.state import State
+from coord.core.tasks.attempts import keeping_alive
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
 from coord.core.tasks.attempts.reservations import refund_rates
 from coord.core.tasks.attempts.suspension import suspend
@@ -124,7 +128,10 @@ class WaitTask:
     and 0 only polls. With `keeps_key`, no other task gets this task's concurrency key meanwhile.
 
     With `journal_length`, the number of entries that the caller has seen, the task only sleeps
-    until the next signal of any name or the timeout. Such a wait has no key and records nothing."""
+    until the next signal of any name or the timeout. Such a wait has no key and records nothing.
+
+    With `keep_alive`, a live wait takes the place of the suspension where that is allowed.
+    `suspend_now` turns the lease's live wait into a suspension, even if the wait could end."""
 
     task_id: str
     fencing_token: int
@@ -133,6 +140,8 @@ class WaitTask:
     timeout_ms: int | None
     keeps_key: bool = False
     journal_length: int | None = None
+    keep_alive: bool = False
+    suspend_now: bool = False
 
 
 class Waited(NamedTuple):
@@ -140,6 +149,16 @@ class Waited(NamedTuple):
     the task is suspended."""
 
     number: int
+
+
+class KeptAlive(NamedTuple):
+    """A live wait has begun. `size` is that of the task's payload and journal, in bytes."""
+
+    size: int
+
+
+def _without_live_waits(command: WaitTask) -> None:
+    command.keep_alive = command.suspend_now = False
 
 
 def _validate_wait(command: WaitTask, level: int) -> Rejected | None:
@@ -168,7 +187,7 @@ def _validate_names(names: tuple[str, ...]) -> Rejected | None:
     return None
 
 
-def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Waited:
+def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Waited | KeptAlive:
     """Return how a wait has ended, or suspend the task."""
     journals = tables.journals
     held = held_under(ctx, journals.tasks, command.task_id, command.fencing_token)
@@ -176,6 +195,9 @@ def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Wai
         assert held.rejected is not None
         return held.rejected
     task, lease = held
+    if command.suspend_now and lease.wait is not None:
+        suspend(ctx, journals.tasks, task, lease, lease.wait)
+        return Waited(0)
     # Even the timeout of a wait for a signal is specific to its run.
     if command.names != _SLEEP and not all(map(child_in_signal, command.names)):
         unshare(ctx, journals.tasks, task, Unshared.SIGNAL)
@@ -202,10 +224,14 @@ def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Wai
 
 def _suspend(
     ctx: Context, tables: JournalTables, task: Task, lease: Lease, command: WaitTask
-) -> Waited:
+) -> Waited | KeptAlive:
     ends_at_ms = ctx.now_ms + command.timeout_ms if command.timeout_ms else 0
     keeps = command.keeps_key or (takes_turns(task) and task.unshared is None)
     wait = Wait(command.key, command.names, ends_at_ms, keeps)
+    if command.keep_alive and not keeping_alive.must_suspend(tables.tasks, task, lease, wait):
+        keeping_alive.begin(ctx, tables.tasks, task, lease, wait)
+        task.mod_revision = ctx.next_revision()
+        return KeptAlive(size_of(task.payload) + task.journal_size + task.journal_ref_bytes)
     if ctx.level >= IDLE_RESTART_LEVEL and _is_idle_restart(tables, task, wait):
         refund_rates(tables.tasks, task)
     suspend(ctx, tables.tasks, task, lease, wait)
@@ -221,9 +247,10 @@ def _is_idle_restart(tables: JournalTables, task: Task, wait: Wait) -> bool:
 
 
 def _has_timed_out(ctx: Context, task: Task, key: str) -> bool:
-    """Return whether the task was claimed again because this wait timed out."""
-    wait = task.wait
-    return wait is not None and wait.key == key and 0 < wait.ends_at_ms <= ctx.now_ms
+    """Return whether the task was claimed again because this wait timed out, or the wait has
+    timed out while it was live."""
+    waits = task.wait, task.lease and task.lease.wait
+    return any(one and one.key == key and 0 < one.ends_at_ms <= ctx.now_ms for one in waits)
 
 
 def _first(journal: Journal, names: tuple[str, ...]) -> int | None:
@@ -267,7 +294,7 @@ WAIT: Final = CommandSpec(
     settle=_settle,
     cost=_cost,
     legacy_digest=legacy.WAIT_DIGEST,
-    trims=legacy.WAIT_TRIMS,
+    trims=(*legacy.WAIT_TRIMS, Trim(LIVE_WAITS_LEVEL, _without_live_waits)),
 )
 
 
@@ -393,5 +420,6 @@ WAITS: Final = Domain(
         42: ReplyKind(Waited),
         43: ReplyKind(Signalled),
         470: ReplyKind(approvals.ApprovalDecided),
+        790: ReplyKind(KeptAlive),
     },
 )

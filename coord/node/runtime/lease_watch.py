@@ -16,14 +16,18 @@ from coord.common.causes import REPORTED
 from coord.common.records import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.request import Event, EventKind
+from coord.core.scheduling.state import SchedulingEvent
 from coord.core.state import State
+from coord.core.tasks.attempts.keeping_alive import must_suspend
 from coord.core.tasks.causes import error_cause, error_text
 from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.records import serial_of
 from coord.core.workflows.queries.views import grace_of
 from coord.core.workflows.state.records import WorkflowEvent
 
-_NEWS: Final = frozenset({EventKind.TASK_LEASE_LOST, WorkflowEvent.TASK_ENDING})
+_NEWS: Final = frozenset(
+    {EventKind.TASK_LEASE_LOST, EventKind.TASK_WOKEN, WorkflowEvent.TASK_ENDING}
+)
 
 
 class Lost(NamedTuple):
@@ -55,7 +59,15 @@ class Pause(NamedTuple):
     paused: bool
 
 
-Tell = Callable[[Lost | Ending | Pause], None]
+class Wakeup(NamedTuple):
+    """See coord.v1.LeaseWakeup."""
+
+    task_id: str
+    fencing_token: int
+    must_suspend: bool
+
+
+Tell = Callable[[Lost | Ending | Pause | Wakeup], None]
 
 
 class LeaseWatch:
@@ -107,6 +119,8 @@ class LeaseWatch:
             is_pause_changed |= event.kind is EventKind.TASK_PAUSE_CHANGED
             if event.kind in _NEWS:
                 self._look_at(cast(str, event.subject))
+            elif event.kind is SchedulingEvent.WORKER_CHANGED:
+                is_pause_changed |= self._is_drained(cast(str, event.subject))
         if is_pause_changed:
             self.look_everywhere()
 
@@ -114,6 +128,13 @@ class LeaseWatch:
         """Check all watched tasks, because the whole state may have changed."""
         for task_id in list(self._watches):
             self._look_at(task_id)
+
+    def _is_drained(self, session_id: str) -> bool:
+        tables = self._state().task_tables
+        if not (tables.live_waits.count and session_id.isdecimal()):
+            return False
+        worker = tables.scheduling.workers.get(int(session_id))
+        return worker is not None and worker.draining
 
     def _look_at(self, task_id: str) -> None:
         for token, namespace, tell in list(self._watches.get(task_id, ())):
@@ -132,6 +153,12 @@ class LeaseWatch:
         if watches.get(key, paused) != paused:
             watches[key] = paused
             tell(Pause(task_id, token, paused))
+        if lost is None and state.task_tables.live_waits.count:
+            task = state.tasks.get(serial_of(task_id))
+            if task and task.token == token and task.lease and (wait := task.lease.wait):
+                tell(
+                    Wakeup(task_id, token, must_suspend(state.task_tables, task, task.lease, wait))
+                )
 
 
 def what_awaits(state: State, task_id: str, fencing_token: int) -> Ending | None:

@@ -26,8 +26,8 @@ from coord.testing.workers import Fleet, Workers
 class ExposedCluster(LocalCluster):
     """A cluster whose workers and client report their points to an observer."""
 
-    def __init__(self, observer: Observer, seed: int, start: datetime) -> None:
-        super().__init__(seed=seed, start=start)
+    def __init__(self, observer: Observer, seed: int, start: datetime, keep_alive: bool) -> None:
+        super().__init__(seed=seed, start=start, keep_alive=keep_alive)
         self._observer = observer
         self._refusals: list[Exception] = []  # see `expose_requests`
         self._exposed: list[ExposedFleet] = []

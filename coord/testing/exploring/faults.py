@@ -26,6 +26,7 @@ class Kind(StrEnum):
     DELAY = "delay"
     DATE = "date"
     DEPLOY = "deploy"
+    KEEP_ALIVE = "keep_alive"
 
 
 class Form(NamedTuple):
@@ -69,9 +70,14 @@ class Point(NamedTuple):
     forms: Forms
     at_ms: int
 
+    @property
+    def is_wait(self) -> bool:
+        """True if a handler waits here."""
+        return "recorded the wait" in self.action
+
 
 class Fault(NamedTuple):
-    """A fault at a point. A `date` fault has no point."""
+    """A fault at a point. A `date` or `keep_alive` fault has no point."""
 
     form: Form
     spot: str = ""
@@ -83,6 +89,8 @@ class Fault(NamedTuple):
 
 
 Schedule = tuple[Fault, ...]
+
+KEEP_ALIVE: Final = Fault(Form(Kind.KEEP_ALIVE))  # it lasts for the whole run
 
 _FAULT: Final = re.compile(rf"({'|'.join(Kind)})(?::(\d{{1,9}}))?(?:@([0-9a-f]{{8}})\.(\d+))?")
 
@@ -101,7 +109,7 @@ def from_text(text: str) -> tuple[int, Schedule]:
     """Undo `as_text`. Raises ValueError for any other text."""
     seed, *words = text.split() or [""]
     found = [one for word in words if (one := _FAULT.fullmatch(word))]
-    is_placed = all(bool(one[3]) != (one[1] == Kind.DATE) for one in found)
+    is_placed = all(bool(one[3]) != (one[1] in (Kind.DATE, Kind.KEEP_ALIVE)) for one in found)
     if not re.fullmatch(r"-?\d+", seed) or len(found) < len(words) or not is_placed:
         raise ValueError(f"seed must be a number, or the text that a failure shows, not {text!r}")
     return int(seed), tuple(

@@ -16,6 +16,7 @@ from itertools import pairwise
 from typing import Final
 
 from coord.testing.exploring.faults import (
+    KEEP_ALIVE,
     PAST_TIMEOUT,
     WAKE_AFTER_SUCCESSOR,
     Fault,
@@ -34,6 +35,7 @@ _WEIGHTS: Final = {
     Kind.FAIL: 5,
     Kind.DEPLOY: 4,
     Kind.REORDER: 2,
+    Kind.KEEP_ALIVE: 2,
     Kind.FREEZE: 2,
 }
 _WEIGHT_OF_ANOTHER_FAULT: Final = 0.004
@@ -60,6 +62,8 @@ class Frontier:
             self._push((rounds[action, fault.form], order), (fault,))
             rounds[action, fault.form] += 1
         self._add_variants(baseline)
+        if Kind.KEEP_ALIVE in kinds and any(one.is_wait for one in baseline.points):
+            self._push((0, 2), (KEEP_ALIVE,))
         self.untried_singles = {schedule for _, schedule in self._waiting}
         self._singles = len(self.untried_singles)
 

@@ -16,6 +16,7 @@ from coord.testing.exploring.cluster import ExposedCluster
 from coord.testing.exploring.exposure import Moment
 from coord.testing.exploring.faults import (
     DEPLOY_BY_KILL,
+    KEEP_ALIVE,
     PAST_TIMEOUT,
     Fault,
     Form,
@@ -33,6 +34,7 @@ _BUSY_S: Final = 60  # a handler that ends sooner was probably not woken by a ti
 # The first words of the subjects of those warnings that are about wrong results.
 _UNSAFE: Final = frozenset({"tool"})
 _UNTIL_TIMEOUT: Final = "there is a delay, until a timeout has expired,"
+_KEPT_ALIVE: Final = "workers keep handlers alive through short waits"
 _WHAT_HAPPENS: Final = {
     Kind.CRASH: "the worker crashes",
     Kind.FREEZE: "the worker freezes",
@@ -70,9 +72,11 @@ class Injector:
     """Observes the points of one run, and injects each fault at its point."""
 
     def __init__(self, seed: int, schedule: Schedule, deploy: Registry | None) -> None:
-        self.cluster = ExposedCluster(self, seed, dates.start_of(schedule))
+        self.cluster = ExposedCluster(self, seed, dates.start_of(schedule), KEEP_ALIVE in schedule)
         self.points: list[Point] = []
         self.strikes: list[Strike] = []
+        if KEEP_ALIVE in schedule:
+            self.strikes.append(Strike(KEEP_ALIVE, 0, 0, _KEPT_ALIVE))
         self.attempts: list[Attempt] = []
         self.freezes: dict[Fault, Freeze] = {}
         self.on_point: Callable[[], None] = lambda: None

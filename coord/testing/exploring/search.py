@@ -41,10 +41,11 @@ async def explore(
 
     The scenario is the same as for `crash_everywhere`: it gets a new cluster for each run, and must
     reset the state that its handlers modify. `without` leaves out kinds of faults: "crash",
-    "freeze", "lost_reply", "leader", "fail", "slow", "reorder", "delay", "date" and "deploy".
-    "warnings" ignores the SDK's warnings. `deploy` is an agent with new code, which replaces the
-    scenario's workers at any point. Progress goes to standard error every two seconds. If the
-    time does not suffice for all single faults, there is a UserWarning.
+    "freeze", "lost_reply", "leader", "fail", "slow", "reorder", "delay", "date", "deploy" and
+    "keep_alive", under which handlers stay alive through short waits. "warnings" ignores the SDK's
+    warnings. `deploy` is an agent with new code, which replaces the scenario's workers at any
+    point. Progress goes to standard error every two seconds. If the time does not suffice for all
+    single faults, there is a UserWarning.
 
     Raises the scenario's error, or AssertionError for a replay that differs, a parked or stuck run,
     or a warning about unsafe code. The exception's notes list the fewest faults that cause it, and

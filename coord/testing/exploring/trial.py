@@ -64,7 +64,7 @@ class Trial:
     @property
     def is_complete(self) -> bool:
         """True if the run has reached the points of all its faults."""
-        return len(self.strikes) == sum(bool(one.spot) for one in self.schedule)
+        return len(self.strikes) == sum(one.form.kind is not Kind.DATE for one in self.schedule)
 
 
 class _Watchdog:

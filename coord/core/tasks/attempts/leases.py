@@ -26,6 +26,7 @@ from coord.core.tasks.attempts.retrying import (
     return_delay_ms,
     try_again,
 )
+from coord.core.tasks.attempts.suspension import suspend
 from coord.core.tasks.causes import Cause, cause_of, note_cause
 from coord.core.tasks.errors import task_finished, task_not_claimed, task_not_found
 from coord.core.tasks.flows import Halt
@@ -202,12 +203,23 @@ def _time_has_come(ctx: Context, tables: TaskTables, task: Task) -> None:
 
 def lose_held(ctx: Context, tables: TaskTables, serial: int, how: SessionEnd) -> None:
     """Handle the end of the holder's session."""
+    if _suspend_if_waiting(ctx, tables, serial):
+        return
     if how is SessionEnd.RESTORED:
         take_back(ctx, tables, serial, _RESTORED)
     elif ctx.level >= EMBEDDED_LEVEL and _is_loss_free(tables, tables.tasks[serial]):
         take_back(ctx, tables, serial, _EXITED)
     else:
         _lose_lease(ctx, tables, serial, cause_of(how))
+
+
+def _suspend_if_waiting(ctx: Context, tables: TaskTables, serial: int) -> bool:
+    """Suspend a task that loses its worker during a live wait, and return whether it does."""
+    lease = tables.tasks[serial].lease
+    if lease is None or lease.wait is None:
+        return False
+    suspend(ctx, tables, tables.tasks.edit(serial), lease, lease.wait)
+    return True
 
 
 def _is_loss_free(tables: TaskTables, task: Task) -> bool:
@@ -236,6 +248,8 @@ def _lose_lease(
     """Return a task to its queue because its holder is gone, or end it if it has lost too many
     leases. Below LOST_LEASES_LEVEL, a lost lease counts as an attempt and the task returns
     immediately."""
+    if _suspend_if_waiting(ctx, tables, serial):
+        return
     task = tables.tasks.edit(serial)
     queue = tables.queues.edit(task.queue)
     token = task.token

@@ -140,6 +140,7 @@ def give_up(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         return
     if not queue.paused:
         queue.paused = True
+        tables.live_waits.announce_pause(ctx)
         _retries_for_edit(tables, queue.name).paused_by = task.serial
         tables.events.note(Change.PAUSED, task)
     try_again(ctx, tables, queue, task, 0)

@@ -285,6 +285,7 @@ def _pause(ctx: Context, tables: TaskTables, command: PauseQueue) -> Rejected | 
     queue.paused = command.paused
     if not command.paused:
         note_resumed(tables, name)
+    tables.live_waits.announce_pause(ctx)
     ctx.next_revision()
     note_use(ctx, queue)
     if queue.ready:

@@ -169,6 +169,7 @@ def pause(
     """Pause a running workflow, which comes from `edit`."""
     tables.enter_state(workflow, WorkflowState.PAUSED)
     tables.halted.add(workflow.serial)
+    tables.tasks.live_waits.announce_pause(ctx)
     note(ctx, tables, workflow, EventKind.PAUSED, actor=by.actor, detail=reason)
     arm(ctx, workflow)
     tables.jobs.append(Job(JobKind.PAUSE, workflow.serial))

@@ -169,6 +169,7 @@ def _stop(
     workflow.goal, workflow.why = int(goal), why
     workflow.revoked_ms = ctx.now_ms + grace_ms if grace_ms else 0
     tables.halted.add(workflow.serial)
+    tables.tasks.live_waits.announce_pause(ctx)
     note(ctx, tables, workflow, EventKind.STOPPING, -1, by.actor, by.token, why[1])
     if ctx.level >= RESUME_LEVEL:
         workflow.stopped = ctx.revision

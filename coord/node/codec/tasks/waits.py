@@ -18,7 +18,7 @@ from coord.core.waits.approvals import (
     RequestApproval,
     WithdrawApproval,
 )
-from coord.core.waits.commands import Signalled, SignalTask, Waited, WaitTask
+from coord.core.waits.commands import KeptAlive, Signalled, SignalTask, Waited, WaitTask
 from coord.node.codec.compressed import Compressible
 from coord.node.codec.lookup import Lookup
 from coord.node.codec.row import Counted, Kind, row_of
@@ -40,12 +40,13 @@ class WaitKind(Kind):
 def _wait(m: pb.SuspendRequest) -> WaitTask:
     timeout_ms = m.timeout_ms if m.HasField("timeout_ms") else None
     length = m.journal_length if m.HasField("journal_length") else None
-    return WaitTask(
-        m.task_id, m.fencing_token, m.key, tuple(m.signals), timeout_ms, m.keep_concurrency, length
-    )
+    wait = m.key, tuple(m.signals), timeout_ms, m.keep_concurrency, length
+    return WaitTask(m.task_id, m.fencing_token, *wait, m.keep_alive, m.suspend_now)
 
 
-def _waited(command: WaitTask, reply: Waited, lookup: Lookup) -> Message:
+def _waited(command: WaitTask, reply: Waited | KeptAlive, lookup: Lookup) -> Message:
+    if isinstance(reply, KeptAlive):
+        return pb.SuspendResponse(kept_alive=True, run_bytes=reply.size)
     number = reply.number
     entry = entry_of(lookup.state, serial_of(command.task_id), number) if number else None
     return pb.SuspendResponse(

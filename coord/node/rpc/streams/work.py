@@ -39,7 +39,7 @@ from coord.node.rpc.streams.protocol import Stream, StreamHandle, StreamService
 from coord.node.runtime import errors
 from coord.node.runtime.errors import CallError, ServiceReason
 from coord.node.runtime.gc import wait_for_futures
-from coord.node.runtime.lease_watch import Ending, LeaseWatch, Lost, Pause
+from coord.node.runtime.lease_watch import Ending, LeaseWatch, Lost, Pause, Wakeup
 from coord.node.runtime.parts import Leadership
 from coord.pb import session_pb2
 from coord.pb import task_pb2 as tasks
@@ -476,7 +476,7 @@ class _WorkerStream(Stream):
         if self._held.pop((task_id, token), self) is None:
             self._streams.leases.unwatch(task_id, token, self._say_news, self._namespace)
 
-    def _say_news(self, news: Lost | Ending | Pause) -> None:
+    def _say_news(self, news: Lost | Ending | Pause | Wakeup) -> None:
         if isinstance(news, Lost):
             self._held.pop((news.task_id, news.fencing_token), None)
         try:
@@ -485,6 +485,8 @@ class _WorkerStream(Stream):
             return  # a guessed lease, or a right that is gone
         if isinstance(news, Lost):
             self._put(pb.ServerMessage(lost=[pb.LeaseLost(**news._asdict())]))
+        elif isinstance(news, Wakeup):
+            self._put(pb.ServerMessage(wakeups=[pb.LeaseWakeup(**news._asdict())]))
         elif isinstance(news, Pause):
             self._put(pb.ServerMessage(pauses=[pb.LeasePause(**news._asdict())]))
         else:

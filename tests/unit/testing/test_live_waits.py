@@ -1,0 +1,298 @@
+"""Handlers that are kept alive through short waits."""
+
+import asyncio
+import random
+import weakref
+
+import pytest
+
+from agentnode import Agent, Context, WaitTimeoutError
+from agentnode.base import live_waits
+from coord.client import TaskState
+from coord.testing import LocalCluster, explore
+from tests.support.deployments import checked_cluster
+
+pytestmark = pytest.mark.slow
+
+ROUNDS = 5
+
+
+class Log(list):
+    """Handlers reach it through a weak reference, so it is no part of their data."""
+
+
+def application(**options):
+    """Return an agent, its task, and a log of the handlers' starts and the steps' turns."""
+    agent, log = Agent(queue="q"), Log()
+    outside = weakref.ref(log)
+
+    async def work(seconds: float) -> None:
+        outside().append("begin")
+        await asyncio.sleep(seconds)
+        outside().append("end")
+
+    @agent.task()
+    async def child() -> int:
+        await asyncio.sleep(0.02)
+        return 1
+
+    @agent.task()
+    async def busy(seconds: float) -> None:
+        await work(seconds)
+
+    @agent.task(**options)
+    async def run(ctx: Context, shape: str, rounds: int = ROUNDS, step_s: float = 0) -> int:
+        outside().append("start")
+        total = 0
+        for _ in range(rounds):
+            if shape == "child":
+                total += await ctx.call(child)
+            elif shape == "signal":
+                total += await ctx.wait("go", returns=int)
+            elif shape == "timed signal":
+                try:
+                    total += await ctx.wait("go", returns=int, timeout_ms=600)
+                except WaitTimeoutError:
+                    total -= 1
+            elif shape == "message":
+                total += await ctx.receive("box", returns=int)
+            elif shape == "branches":
+                total += (await asyncio.gather(ctx.sleep(300), ctx.wait("go", returns=int)))[1]
+            else:
+                await ctx.sleep(60_000 if shape == "long sleep" else 500)
+                total += 1
+            await ctx.step(work, step_s)
+        return total
+
+    return agent, run, busy, log
+
+
+async def feed(cluster, task_id, shape):
+    if shape == "message":
+        await cluster.client.mailboxes.send("box", b"1")
+    elif shape in ("signal", "timed signal", "branches"):
+        await cluster.client.tasks.signal(task_id, "go", b"1")
+
+
+async def state_of(cluster, handle):
+    await cluster.settle()
+    return (await cluster.client.tasks.get(handle.task_id)).state
+
+
+SHAPES = ["sleep", "child", "signal", "timed signal", "message", "branches"]
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize("keep_alive", [False, True])
+async def test_short_waits_need_no_replay_and_no_slot(shape, keep_alive):
+    agent, run, _, log = application()
+    async with checked_cluster(keep_alive=keep_alive) as cluster:
+        cluster.work(agent, slots=1)
+        began, handle = cluster.now, await run.submit(shape)
+        for _ in range(ROUNDS):
+            await cluster.advance(0.5)
+            await feed(cluster, handle.task_id, shape)
+        assert await handle.result() == ROUNDS
+        assert (cluster.now - began).total_seconds() < ROUNDS * 0.5 + 0.2
+        assert log.count("start") == 1 if keep_alive else log.count("start") > ROUNDS
+
+
+@pytest.mark.parametrize(("shape", "alive_s"), [("long sleep", 0), ("signal", 1), ("message", 1)])
+async def test_a_long_wait_suspends(shape, alive_s):
+    agent, run, _, log = application()
+    async with checked_cluster(keep_alive=True) as cluster:
+        cluster.work(agent)
+        handle = await run.submit(shape, 1)
+        assert await state_of(cluster, handle) is (
+            TaskState.CLAIMED if alive_s else TaskState.SUSPENDED
+        )
+        await cluster.advance(1.1)
+        assert await state_of(cluster, handle) is TaskState.SUSPENDED
+        await feed(cluster, handle.task_id, shape)
+        assert (await handle.result(), log.count("start")) == (1, 2)
+
+
+@pytest.mark.parametrize(
+    ("options", "state"),
+    [
+        ({"concurrency_key": "k", "concurrency_limit": 1}, TaskState.SUSPENDED),
+        ({"limits": {"api": 1}}, TaskState.SUSPENDED),
+        ({"resources": {"gpu": 1}}, TaskState.SUSPENDED),
+        ({"fairness_key": "tenant"}, TaskState.CLAIMED),
+    ],
+)
+async def test_a_run_suspends_if_that_frees_something(options, state):
+    agent, run, _, _ = application()
+    async with checked_cluster(keep_alive=True) as cluster:
+        await cluster.client.limits.set("api", slots=1)
+        cluster.work(agent, resources={"gpu": 1})
+        handle = await run.with_options(**options).submit("sleep")
+        assert await state_of(cluster, handle) is state
+        assert await handle.result() == ROUNDS
+
+
+@pytest.mark.parametrize("how", ["stop", "drain", "pause task", "pause queue"])
+async def test_drains_and_pauses_suspend_immediately_and_keep_the_deadline(how):
+    agent, run, _, log = application()
+    async with checked_cluster(keep_alive=True) as cluster:
+        client, workers = cluster.client, cluster.work(agent)
+        began, handle = cluster.now, await run.submit("sleep", 1)
+        await cluster.advance(0.2)
+        task = await client.tasks.get(handle.task_id)
+        assert task.state is TaskState.CLAIMED
+        if how == "stop":
+            await workers.stop()
+        elif how == "drain":
+            await client.workers.drain(task.session_id)
+        else:
+            await (client.tasks.pause(task.task_id) if "task" in how else client.queues.pause("q"))
+        assert await state_of(cluster, handle) is TaskState.SUSPENDED
+        await client.tasks.resume(task.task_id)
+        await client.queues.resume("q")
+        cluster.work(agent, name="other")
+        assert (await handle.result(), log.count("start")) == (1, 2)
+        assert 0.5 <= (cluster.now - began).total_seconds() < 0.6
+
+
+@pytest.mark.parametrize("option", ["attempt_timeout_ms", "progress_timeout_ms"])
+async def test_waiting_uses_up_no_timeout(option):
+    agent, run, _, log = application(max_attempts=1, **{option: 300})
+    async with checked_cluster(keep_alive=True) as cluster:
+        cluster.work(agent)
+        assert await (await run.submit("sleep", ROUNDS, 0.2)).result() == ROUNDS
+        assert log.count("start") == 1
+        slow = await run.submit("sleep", 1, 5)
+        await cluster.advance(0.9)
+        assert await state_of(cluster, slow) is TaskState.DEAD
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+async def test_a_worker_that_is_lost_during_a_wait_costs_no_attempt(shape):
+    agent, run, _, _ = application(max_attempts=1, max_lost_leases=1)
+    async with checked_cluster(keep_alive=True) as cluster:
+        workers = cluster.work(agent)
+        handle = await run.submit(shape, 1)
+        await cluster.advance(0.01 if shape == "child" else 0.1)
+        assert await state_of(cluster, handle) is TaskState.CLAIMED
+        workers.kill()
+        await feed(cluster, handle.task_id, shape)  # in time, although it is read much later
+        cluster.work(agent, name="other")
+        assert await handle.result() == 1
+        task = await cluster.client.tasks.get(handle.task_id)
+        assert (task.attempt, task.lost_leases) == (1, 0)
+
+
+async def test_a_worker_that_is_lost_after_a_wait_is_counted():
+    agent, run, _, _ = application(max_lost_leases=1)
+    async with checked_cluster(keep_alive=True) as cluster:
+        workers = cluster.work(agent)
+        handle = await run.submit("sleep", 1, 5)
+        await cluster.advance(1)
+        workers.kill()
+        await cluster.advance(60)
+        assert await state_of(cluster, handle) is TaskState.DEAD
+
+
+async def test_a_waiting_run_can_be_cancelled():
+    agent, run, _, log = application()
+    async with checked_cluster(keep_alive=True) as cluster:
+        cluster.work(agent, slots=1)
+        handle = await run.submit("message", 1)
+        await cluster.advance(0.1)
+        await cluster.client.tasks.cancel(handle.task_id)
+        await feed(cluster, handle.task_id, "message")
+        assert await (await run.submit("message", 1)).result() == 1
+        assert log.count("begin") == 1
+
+
+@pytest.mark.parametrize("step_s", [0.01, 2])
+async def test_a_worker_runs_no_more_than_its_slots(step_s):
+    agent, run, busy, log = application()
+    async with checked_cluster(keep_alive=True) as cluster:
+        cluster.work(agent, slots=1)
+        handles = [await run.submit("sleep", 2, step_s) for _ in range(4)]
+        await cluster.advance(0.505)
+        handles += [await busy.submit(step_s) for _ in range(2)]
+        assert [await one.result() for one in handles] == [2, 2, 2, 2, None, None]
+        assert [one for one in log if one != "start"] == ["begin", "end"] * 10
+
+
+@pytest.mark.parametrize(("name", "most"), [("MAX_RUNS", 2), ("MAX_BYTES", 250_000)])
+async def test_the_memory_for_waiting_runs_is_bounded(monkeypatch, name, most):
+    monkeypatch.setattr(live_waits, name, most)
+    agent = Agent(queue="q")
+
+    async def fetch() -> bytes:
+        return random.randbytes(100_000)
+
+    @agent.task()
+    async def run(ctx: Context) -> None:
+        await ctx.step(fetch)
+        await ctx.sleep(500)
+
+    async with checked_cluster(keep_alive=True) as cluster:
+        cluster.work(agent)
+        handles = [await run.submit() for _ in range(4)]
+        await cluster.advance(0.1)
+        states = [await state_of(cluster, one) for one in handles]
+        assert sorted(states) == [TaskState.CLAIMED] * 2 + [TaskState.SUSPENDED] * 2
+
+
+def mixed():
+    agent = Agent(queue="q")
+
+    @agent.task()
+    async def child(number: int) -> int:
+        await asyncio.sleep(0.02)
+        return number
+
+    @agent.task()
+    async def run(ctx: Context) -> list[int]:
+        await ctx.sleep(10)
+        found = [await ctx.call(child, 1), await ctx.wait("go", returns=int)]
+        found.append(await ctx.receive("box", returns=int))
+        return [*found, *await asyncio.gather(ctx.call(child, 4), ctx.call(child, 5))]
+
+    async def scenario(cluster: LocalCluster) -> None:
+        cluster.work(agent, slots=2)
+        handle = await run.submit()
+        await cluster.advance(0.5)
+        await cluster.client.tasks.signal(handle.task_id, "go", b"2")
+        await cluster.advance(0.5)
+        await cluster.client.mailboxes.send("box", b"3")
+        assert await handle.result() == [1, 2, 3, 4, 5]
+
+    return scenario
+
+
+async def test_a_live_run_survives_a_crash_at_every_point():
+    scenario = mixed()
+    async with checked_cluster(keep_alive=True) as cluster:
+        await scenario(cluster)
+    for point in range(len(cluster.points)):
+        async with checked_cluster(keep_alive=True, crash_at=point) as crashing:
+            await scenario(crashing)
+
+
+async def test_explore_finds_what_only_a_live_handler_does():
+    agent, starts = Agent(queue="q"), Log()
+    outside = weakref.ref(starts)
+
+    @agent.task()
+    async def run(ctx: Context) -> None:
+        outside().append("start")
+        await ctx.sleep(10)
+
+    async def scenario(cluster: LocalCluster) -> None:
+        starts.clear()
+        cluster.work(agent)
+        await (await run.submit()).result()
+        assert len(starts) > 1
+
+    with pytest.raises(AssertionError) as found:
+        await explore(scenario, without=["warnings", "date", "delay", "leader", "lost_reply"])
+    notes = "\n".join(found.value.__notes__)
+    assert "workers keep handlers alive" in notes
+    assert "0 keep_alive" in notes
+    with pytest.raises(AssertionError):
+        await explore(scenario, seed="0 keep_alive", without=["warnings"])
