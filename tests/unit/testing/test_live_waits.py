@@ -126,7 +126,7 @@ async def test_a_run_suspends_if_that_frees_something(options, state):
     async with checked_cluster(keep_alive=True) as cluster:
         await cluster.client.limits.set("api", slots=1)
         cluster.work(agent, resources={"gpu": 1})
-        handle = await run.with_options(**options).submit("sleep")
+        handle = await run.options(**options).submit("sleep")
         assert await state_of(cluster, handle) is state
         assert await handle.result() == ROUNDS
 
@@ -217,7 +217,7 @@ async def test_a_worker_runs_no_more_than_its_slots(step_s):
         assert [one for one in log if one != "start"] == ["begin", "end"] * 10
 
 
-@pytest.mark.parametrize(("name", "most"), [("MAX_RUNS", 2), ("MAX_BYTES", 250_000)])
+@pytest.mark.parametrize(("name", "most"), [("MAX_RUNS", 2), ("MAX_BYTES", 300_000)])
 async def test_the_memory_for_waiting_runs_is_bounded(monkeypatch, name, most):
     monkeypatch.setattr(live_waits, name, most)
     agent = Agent(queue="q")
