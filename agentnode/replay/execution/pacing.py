@@ -24,21 +24,31 @@ async def pause_loading(entries: Sized) -> None:
 class Pacer:
     """Measures the time since a replay last paused."""
 
-    _calls, _since_s = 0, 0.0
+    _calls, _since_s, _look_at_s = 0, 0.0, 0.0
 
     def is_due(self) -> bool:
         """Count a replayed call, and return whether to pause before it."""
         self._calls += 1
-        if self._calls <= _FREE_CALLS:
-            self._since_s = time.thread_time()
-        return time.thread_time() - self._since_s >= _SLICE_S
+        if self._calls < _FREE_CALLS:
+            return False
+        if self._calls == _FREE_CALLS:
+            self._start_slice()
+        # Reading the CPU clock is a system call, and it never runs ahead of the other clock.
+        if (now_s := time.perf_counter()) < self._look_at_s:
+            return False
+        left_s = self._since_s + _SLICE_S - time.thread_time()
+        self._look_at_s = now_s + left_s
+        return left_s <= 0
 
     async def pause(self, branch: Branch) -> None:
         """Yield to the event loop. The branch's timeouts stand still meanwhile, because they did
         not fire here when the run was recorded."""
         with timeouts.paused(branch) as stop_timeouts:
             await _Pause(stop_timeouts)
-        self._since_s = time.thread_time()
+        self._start_slice()
+
+    def _start_slice(self) -> None:
+        self._since_s, self._look_at_s = time.thread_time(), time.perf_counter() + _SLICE_S
 
 
 class _Pause(asyncio.Future[None]):

@@ -64,7 +64,9 @@ class Marks(NamedTuple):
     source: str = ""  # stands for the handler's file
     code: str = ""  # stands for the handler's bytecode
     flags: str = ""
-    values: str = ""  # stands for a closure's captured values, or see `Call.target`
+    # Stands for a closure's captured values, or see `Call.target`. In a strict journal, it is the
+    # shortcut that `agentnode.replay.strict.lists` describes.
+    values: str = ""
     place: str = ""  # stands for its place in the code
     arguments: str = ""  # of a paid step: a short digest of each
     function: str = ""  # the function's name, for a call with a key

@@ -15,6 +15,7 @@ import json
 import re
 import sys
 import threading
+from base64 import urlsafe_b64encode
 from collections import OrderedDict, deque
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Sequence, ValuesView
 from contextlib import suppress
@@ -53,7 +54,7 @@ from agentnode.replay.journal.lease_paths import MARK, portable
 from agentnode.replay.journal.marks import SCALARS
 from agentnode.replay.strict.application import Application, is_library
 from agentnode.replay.strict.containers import content_of, is_container, state_of
-from agentnode.replay.strict.lists import MIN_ITEMS
+from agentnode.replay.strict.lists import MIN_ITEMS, MIN_SHORTCUT_BYTES, TRACEBACK, Encoded
 from coord.client import Fence
 from coord.client.serializer.plain import DICTS, SECRETS
 from coord.common.checksum import crc32
@@ -75,8 +76,7 @@ _ITERATOR_MODULES: Final = ("builtins", "itertools", "collections", "_collection
 _TYPING: Final = ("types", "typing", "collections.abc")
 _ADDING: Final = ("add", "append", "appendleft", "extend", "insert", "update", "__setitem__")
 # A replayed exception has other frames, so a traceback is left out, up to the end of its string.
-_TRACEBACK: Final = "Traceback (most recent call last):"
-_TRACEBACKS: Final = re.compile(re.escape(_TRACEBACK) + r'(?>[^"\\]++|\\.)*+')
+_TRACEBACKS: Final = re.compile(re.escape(TRACEBACK) + r'(?>[^"\\]++|\\.)*+')
 # A digest has 16 hexadecimal digits, as clients and sealed journals expect. The last six hold a few
 # bits for each value, so that a message can name the one that differs.
 _WHOLE_DIGITS: Final = 10
@@ -119,13 +119,14 @@ class Data(NamedTuple):
     built-in data, that is a list of its `image_of` alone.
 
     `objects` has each object whose attributes count, by its ID and after those inside it, with a
-    `NAME=TEXT` for each attribute."""
+    `NAME=TEXT` for each attribute. For `shortcut`, see `agentnode.replay.strict.lists`."""
 
     digest: str
     values: dict[str, Any]
-    texts: list[bytes]
+    texts: Sequence[bytes]
     images: dict[str, Any]
     objects: dict[int, tuple[object, list[str]]]
+    shortcut: str = ""
 
     def left_out(self) -> list[object]:
         """Return the libraries' objects among the values that identify nothing, such as clients."""
@@ -153,6 +154,28 @@ def _digest_of(texts: list[bytes]) -> str:
         parts = parts << bits | checksum & mask
     whole = hashlib.blake2b(b"".join(texts)).digest()[: _WHOLE_DIGITS // 2]
     return (whole + parts.to_bytes(_PART_BITS // 8)).hex()
+
+
+class _Texts(Sequence[bytes]):
+    """Texts among which those of large lists, by name, are built only when they are read."""
+
+    def __init__(self, parts: list[bytes | tuple[str, Encoded]]) -> None:
+        self._parts = parts
+
+    def __len__(self) -> int:
+        return len(self._parts)
+
+    def __getitem__(self, index: Any) -> Any:
+        part = self._parts[index]
+        return part if isinstance(part, bytes) else _packers.pair((part[0], [part[1].text]))
+
+    def shortcut(self) -> str:
+        """Return a hash that only equal texts share."""
+        parts = [
+            one if isinstance(one, bytes) else (one[0], one[1].hashed.digest())
+            for one in self._parts
+        ]
+        return urlsafe_b64encode(hashlib.blake2b(_packers.pair(parts)).digest()[:9]).decode()
 
 
 def within(scope: str, digest: str) -> str:
@@ -275,39 +298,56 @@ class Reader:
         found = defaults_of(function) | captured_by(function)
         return {CAPTURED + name: found[name] for name in sorted(found)}
 
-    def read(self, values: dict[str, Any]) -> Data:
-        """Return the digest of some values. Raises UnusableError."""
-        texts, kept, images, pair = [], {}, {}, _packers.pair
+    def read(self, values: dict[str, Any], shortcuts: Mapping[str, str] | None = None) -> Data:
+        """Return the digest of some values. Raises UnusableError. With `shortcuts`, which are the
+        recorded digests by their shortcuts, data with a large list gets a shortcut."""
+        texts: list[Any] = []
+        kept, images, pair, has_large_list = {}, {}, _packers.pair, False
         for name, value in values.items():
             kind, shown = type(value), value
             if kind is str:
                 if MARK in value or "/" in value:
                     shown = portable(value)
-                if _TRACEBACK in value and "agentnode" in value:
+                if TRACEBACK in value and "agentnode" in value:
                     shown = [_TRACEBACKS.sub("", encode_basestring_ascii(shown))]
             elif kind is int:
                 if not _MIN_INT <= value <= _MAX_INT:
                     shown = [hex(value)]
             elif kind not in _ATOMS:
                 start = len(self._image)
-                text = self._text(value)
+                text = self._text_or_list(value)
                 images[name] = self._image[start:]
-                if _TRACEBACK in text and "agentnode" in text:
+                if not isinstance(text, str):
+                    is_large = len(text.image) >= MIN_SHORTCUT_BYTES and not text.has_traceback
+                    if is_large and shortcuts is not None:
+                        texts.append((name, text))
+                        kept[name], has_large_list = value, True
+                        continue
+                    text = text.text
+                if TRACEBACK in text and "agentnode" in text:
                     text = _TRACEBACKS.sub("", text)
                 # A string of another class, such as an enum's member, equals the plain one.
                 shown = None if text == "null" else json.loads(text) if text[0] == '"' else [text]
             if shown is not None or name[0] == "#":
                 texts.append(pair((name, shown)))
                 kept[name] = value
+        if has_large_list and shortcuts is not None:
+            shortcut = (lazy := _Texts(texts)).shortcut()
+            digest = shortcuts.get(shortcut) or _digest_of(list(lazy))
+            return Data(digest, kept, lazy, images, self._objects, shortcut)
         return Data(_digest_of(texts), kept, texts, images, self._objects)
 
     def is_library(self, kind: type) -> bool:
         return is_library(str(kind.__module__), self._application.package)
 
     def _text(self, value: Any) -> str:
-        kind = type(value)
-        if kind is str:
+        if type(value) is str:
             return encode_basestring_ascii(portable(value))
+        text = self._text_or_list(value)
+        return text if isinstance(text, str) else text.text
+
+    def _text_or_list(self, value: Any) -> str | Encoded:
+        kind = type(value)
         try:
             if kind is list and len(value) >= MIN_ITEMS:
                 with suppress(TypeError, ValueError, OverflowError):  # it has no image
@@ -324,8 +364,8 @@ class Reader:
         except RecursionError:
             raise UnusableError("objects that are nested too deeply: pass less of them") from None
 
-    def _of_long_list(self, items: list[Any]) -> str:
-        """Return the same as `_text`, faster. See `agentnode.replay.strict.lists`."""
+    def _of_long_list(self, items: list[Any]) -> Encoded:
+        """Encode a list as `_text` would, but faster. See `agentnode.replay.strict.lists`."""
         met: dict[int, object] = {}
 
         def expand(value: Any) -> list[Any]:
@@ -352,7 +392,7 @@ class Reader:
             for one in met.values():
                 self._check_generated(one)
         self._image += found.marks if met else [image]
-        return "".join(("[", *found.texts, "]"))
+        return found
 
     def _plain(self, value: Any) -> Any:
         """Return JSON data for a value, or None if the value is left out."""

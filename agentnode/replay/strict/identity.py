@@ -23,7 +23,7 @@ from agentnode.replay.execution.scope import current_step
 from agentnode.replay.journal.call import CHILD, Call, Kind, check_key, is_decision, name_of
 from agentnode.replay.journal.functions import inner_function, key_parameter, takes_key
 from agentnode.replay.journal.history import History
-from agentnode.replay.journal.marks import Hints, digest, scope_in
+from agentnode.replay.journal.marks import Hints, digest, marks_in, scope_in
 from agentnode.replay.journal.outcomes import require_schema, return_type
 from agentnode.replay.journal.slots import Address, Slot, shortened
 from agentnode.replay.strict import factories
@@ -41,7 +41,7 @@ from agentnode.replay.strict.data import (
 )
 from agentnode.replay.strict.lists import RecentLists
 from agentnode.replay.strict.nodes import CurrentNode
-from agentnode.replay.strict.records import SLEEP, Past
+from agentnode.replay.strict.records import SLEEP, Past, name_and_data
 from agentnode.replay.strict.spellings import as_recorded
 
 _ADAPTERS: Final = "coord.integrations."
@@ -61,6 +61,7 @@ class Identities:
     ) -> None:
         self.application, self._is_spared = application, is_spared
         self.past: Past | None = None  # in a replay
+        self.shortcuts: dict[str, str] = {}  # see `Reader.read`
         # The steps whose framework stores the values that it generates, by scope.
         self.resumable: dict[str, CurrentNode] = {}
         self._history, self._reject = history, reject
@@ -133,7 +134,8 @@ class Identities:
         reader = self._reader(is_complete=is_complete)
         try:
             values = reader.values_of(call.function, call.args, call.kwargs)
-            data = reader.read(values := {**more, **values} if more else values)
+            shortcuts = None if inside or more else self.shortcuts
+            data = read = reader.read(values := {**more, **values} if more else values, shortcuts)
             if self.application.has_respelled and self.past is not None:
                 data = as_recorded(data, values, self.application, self._lookup(call, inside))
             if reader.has_annotation:
@@ -145,7 +147,7 @@ class Identities:
             place = Places(call, self.application).of_error(error)
             where = place.path and f". It is in {place.path}"
             self._reject(f"the data of {call} includes {error}{where}{place.remedy}")
-        return data
+        return data if data.digest == read.digest else data._replace(shortcut="")
 
     def _lookup(self, call: Call, inside: str) -> Callable[[str], bool]:
         """Return a test of whether the journal has such a call with a digest of its data. An effect
@@ -163,6 +165,13 @@ class Identities:
 
     def _reader(self, *, is_complete: bool = False) -> Reader:
         return Reader(self.application, self._check_generated, is_complete=is_complete)
+
+    def learn_shortcuts(self) -> None:
+        """Collect the shortcuts that the keys of the recorded steps have."""
+        for address, _ in filter(None, self._history.addresses.values()):
+            if address.hints.marks and (shortcut := marks_in(address.hints.marks).values):
+                if not address.named and (found := name_and_data(address))[0] != address.identity:
+                    self.shortcuts[shortcut] = found[1]
 
     def free(self) -> None:
         """Free what the run's calls have referred to."""

@@ -2,14 +2,21 @@
 
 Items can change in place, so their identities prove nothing. Each call takes an *image* of the
 whole list: an exact copy in MessagePack, which is many times cheaper than the text for a digest.
-An earlier text is reused only if the new image begins with the earlier one."""
+An earlier text is reused only if the new image begins with the earlier one.
+
+A digest hashes a list's length before its text, so it cannot be continued either. A call with a
+large list therefore also records a *shortcut*: a hash of the same data that can be continued. A
+replay that computes a recorded shortcut takes the digest from that record."""
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 MIN_ITEMS: Final = 16
+MIN_SHORTCUT_BYTES: Final = 16_384
+TRACEBACK: Final = "Traceback (most recent call last):"
 _REMEMBERED_SIZES: Final = range(4_096, 16 << 20)
 _REMEMBERED: Final = 4
 _ARRAY_16: Final = 0xDC  # two bytes of length follow this tag, and four follow that of longer lists
@@ -17,13 +24,21 @@ _ARRAY_16: Final = 0xDC  # two bytes of length follow this tag, and four follow 
 
 class Encoded(NamedTuple):
     """The first `length` items of a list. `image` and `texts` lack the header and the brackets.
-    `marks` has the items' part of `Data.images`, which built-in data does not need."""
+    `marks` has the items' part of `Data.images`, which built-in data does not need. `hashed` has
+    been given the `texts`."""
 
     is_built_in: bool  # such lists have another text for the same items
     length: int = 0
     image: memoryview = memoryview(b"")
     texts: tuple[str, ...] = ()
     marks: tuple[object, ...] = ()
+    hashed: hashlib.blake2b = hashlib.blake2b()
+    has_traceback: bool = False
+
+    @property
+    def text(self) -> str:
+        """The list as JSON."""
+        return "".join(("[", *self.texts, "]"))
 
 
 class RecentLists:
@@ -47,9 +62,9 @@ class RecentLists:
             return old
         added, marks = encode(items[old.length :])
         texts = *old.texts, ("," if old.length else "") + added[1:-1]
-        new = Encoded(
-            is_built_in, len(items), memoryview(image)[start:], texts, (*old.marks, *marks)
-        )
+        (hashed := old.hashed.copy()).update(texts[-1].encode(errors="surrogatepass"))
+        parts = memoryview(image)[start:], texts, (*old.marks, *marks), hashed
+        new = Encoded(is_built_in, len(items), *parts, old.has_traceback or TRACEBACK in added)
         if len(image) in _REMEMBERED_SIZES:
             self._recent = (new, *(one for one in recent if one is not old))[:_REMEMBERED]
         return new

@@ -24,7 +24,7 @@ from agentnode.replay.execution.scope import Scope, current_step
 from agentnode.replay.journal.call import Call, Kind
 from agentnode.replay.journal.functions import inner_function, is_of_application
 from agentnode.replay.journal.history import History
-from agentnode.replay.journal.marks import Hints, Marks, hints_in, hints_text, scope_mark
+from agentnode.replay.journal.marks import Hints, Marks, hints_in, hints_text, marks_in, scope_mark
 from agentnode.replay.journal.slots import Slot
 from agentnode.replay.strict.answers import Answers
 from agentnode.replay.strict.application import Application
@@ -102,6 +102,7 @@ class StrictRules(Rules):
             await pause_loading(entries)
             self.gate.past = Past(entries, self.history, claim.handover, self.source)
             self._identities.past, self._counts = self.gate.past, Counts(self.history)
+            self._identities.learn_shortcuts()
             self.checks.has_calls = any(self.gate.past.records.values())
             if self.checks.has_calls:
                 self.gate.iterables = Iterables(self.application)
@@ -202,6 +203,8 @@ class StrictRules(Rules):
         role = LATE if is_optional else ANSWER if is_answer else ""
         state = call.data.digest if kind is _EFFECT else call.node
         hints = _hints(caller.began_at, caller.function, caller.hint, state, role, scope)
+        if (data := call.data) is not None and data.shortcut and not (inside or call.node):
+            hints = hints._replace(marks=str(marks_in(hints.marks)._replace(values=data.shortcut)))
         if (edits := self.parking.edits) is not None:
             hints = edits.marked(hints, call)
         slot = (self._nodes if call.node else self._counts).slot_of(call, hints)
@@ -215,7 +218,7 @@ class StrictRules(Rules):
         visit = Visit(
             call, slot, origin, caller, task, scope, self.failures.last_observed.get(scope)
         )
-        if (data := call.data) is not None and (data.images or OWNER in data.values):
+        if data is not None and (data.images or OWNER in data.values):
             if branches.is_sequential:
                 self._sharing.clear()
             elif is_of_application(call):

@@ -48,7 +48,7 @@ def digest_of(messages, application):
 @pytest.mark.parametrize("kinds", [[dict], KINDS])
 @pytest.mark.parametrize("values", [BUILT_IN, BUILT_IN + OBJECTS, OBJECTS + WITHOUT_IMAGE])
 def test_a_remembered_list_has_the_digest_of_a_full_reading(monkeypatch, kinds, values):
-    rng, application = random.Random(0), Application()
+    rng, application, shortcuts = random.Random(0), Application(), {}
     messages = [rng.choice(kinds)(content=[TEXT, 0]) for _ in range(15)]
     for _ in range(150):
         value, draw = copy.deepcopy(rng.choice(values)), rng.random()
@@ -62,6 +62,11 @@ def test_a_remembered_list_has_the_digest_of_a_full_reading(monkeypatch, kinds, 
         with monkeypatch.context() as patch:
             patch.setattr(data, "MIN_ITEMS", 10**9)
             assert found == digest_of(messages, Application())
+        with monkeypatch.context() as patch:
+            patch.setattr(data, "MIN_SHORTCUT_BYTES", 0)
+            read = data.Reader(application).read({"#1": messages}, shortcuts)
+            assert read.digest == found
+            shortcuts[read.shortcut] = found
 
 
 @pytest.mark.parametrize(
@@ -107,6 +112,46 @@ async def test_a_replay_that_changes_an_old_message_parks(app, kind):
 
     await app.deploy(body, 1)
     await app.deploy(body, 2)
+    await app.signal()
+    assert "has another value" in await app.parked()
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("key", [None, "ask"])
+async def test_a_replay_does_not_hash_a_large_history_again(app, monkeypatch, kind, key):
+    def ask(messages, turn):
+        return turn
+
+    async def body(ctx):
+        messages = [kind(content=[TEXT * 4, n]) for n in range(20)]
+        for turn in range(10):
+            messages.append(kind(content=await ctx.step(ask, messages, turn, key=key)))
+        await ctx.wait("go")
+        return [content_of(one) for one in messages[20:]]
+
+    await app.deploy(body)
+    hashed, digest = [], data._digest_of
+    monkeypatch.setattr(data, "_digest_of", lambda texts: hashed.extend(texts) or digest(texts))
+    await app.signal()
+    assert await app.result() == list(range(10))
+    assert sum(map(len, hashed)) < len(TEXT)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("change", [{"old": True}, {"other": 2}])
+async def test_a_shortcut_does_not_hide_other_data(app, kind, change):
+    def ask(messages, other):
+        return len(messages)
+
+    async def body(ctx, change):
+        messages = [kind(content=[TEXT * 4, 1]) for _ in range(20)]
+        await ctx.step(ask, messages, 0)
+        content_of(messages[0])[1] = change.get("old", 1)
+        await ctx.step(ask, messages, change.get("other", 1))
+        await ctx.wait("go")
+
+    await app.deploy(body, {})
+    await app.deploy(body, change)
     await app.signal()
     assert "has another value" in await app.parked()
 
