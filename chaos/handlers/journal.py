@@ -1,7 +1,8 @@
 """A handler that makes steps and effects, and notes in a file what has really happened.
 
 The file is the world outside: all agents append to it, and it knows nothing of the cluster. Its
-name comes with the payload of the task, before a `#`.
+name comes with the payload of the task, before a `#`. On a real cluster, the handler first
+lengthens its journal until workers keep it alive through waits, and then waits before each step.
 """
 
 from __future__ import annotations
@@ -10,17 +11,19 @@ import asyncio
 import json
 import os
 import secrets
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Final, Protocol
 
-from agentnode import AsyncTaskContext, Registry, UnfinishedSideEffectError, service
+from agentnode import Agent, Context, PermanentError, UnfinishedSideEffectError, service
+from agentnode.base.live_waits import MIN_ENTRIES
+from chaos.testbed.agents import JOURNAL_CHILD_QUEUE, JOURNAL_QUEUE
 from coord.client import Fence
 
 STEPS: Final = ("s1", "s2", "s3")
 EFFECTS: Final = ("e1", "e2")
 PAUSE_S: Final = 0.05  # from what happens to its record, so that faults come in between
 
-registry = Registry()
+agent = Agent(queue=JOURNAL_QUEUE)
 
 
 class JournalContext(Protocol):
@@ -69,11 +72,18 @@ class Outside:
         return outcome
 
 
-async def act(payload: str, ctx: JournalContext, pause_s: float) -> dict[str, Any]:
+async def act(
+    payload: str,
+    ctx: JournalContext,
+    pause_s: float,
+    wait: Callable[[str], Awaitable[None]] | None = None,
+) -> dict[str, Any]:
     """Make all steps and effects, and return what came of them. None: nobody knows."""
     outside = Outside(payload.rpartition("#")[0], ctx, pause_s)
     outcomes: dict[str, str | None] = {}
     for key in STEPS:
+        if wait is not None:
+            await wait(key)
         outcomes[key] = outside.note("returned", key, await ctx.step(outside.run, key, key=key))
     for key in EFFECTS:
         try:
@@ -83,6 +93,23 @@ async def act(payload: str, ctx: JournalContext, pause_s: float) -> dict[str, An
     return {"task_id": ctx.task_id, "attempt": None, "outcomes": outcomes}
 
 
-@registry.task()
-async def journal(payload: str, ctx: AsyncTaskContext) -> dict[str, Any]:
-    return await act(payload, ctx, PAUSE_S)
+@agent.task(queue=JOURNAL_CHILD_QUEUE, max_attempts=50)
+async def echo(key: str) -> str:
+    await asyncio.sleep(PAUSE_S)
+    return key
+
+
+async def pad(number: int) -> None:
+    """Add an entry to the journal."""
+
+
+@agent.task(name=JOURNAL_QUEUE)  # its tasks have no type
+async def journal(ctx: Context, payload: str) -> dict[str, Any]:
+    async def wait(key: str) -> None:
+        if key != STEPS[1]:
+            await ctx.sleep(round(PAUSE_S * 1_000))
+        elif (result := await ctx.call(echo, key)) != key:
+            raise PermanentError(f"the child returned {result!r} instead of {key!r}")
+
+    await asyncio.gather(*[ctx.step(pad, number) for number in range(MIN_ENTRIES)])
+    return await act(payload, ctx, PAUSE_S, wait)

@@ -27,6 +27,7 @@ from coord.localcluster.processes import (
 
 QUEUE = "chaos-agents"
 JOURNAL_QUEUE = "chaos-journal"
+JOURNAL_CHILD_QUEUE = "chaos-journal-children"
 TRANSFER_QUEUE = "chaos-transfers"
 SCRIPT_QUEUE = "chaos-scripts"
 WORKFLOW_QUEUE = "chaos-workflows"
@@ -39,7 +40,11 @@ _RUN = "run", "--no-pin-releases"
 # arguments, which override the usual options.
 SERVICES = {
     "agents": (QUEUE, ["exec"], ["--", shutil.which("sh") or "/bin/sh", "-c", SCRIPT]),
-    "journal": (JOURNAL_QUEUE, [*_RUN, "chaos.handlers.journal:registry"], []),
+    "journal": (
+        JOURNAL_QUEUE,
+        [*_RUN, "chaos.handlers.journal:agent"],
+        ["--queues", f"{JOURNAL_QUEUE},{JOURNAL_CHILD_QUEUE}"],
+    ),
     "transfers": (TRANSFER_QUEUE, [*_RUN, "chaos.handlers.transfers:agent"], []),
     "scripts": (
         SCRIPT_QUEUE,

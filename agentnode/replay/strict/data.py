@@ -54,7 +54,7 @@ from agentnode.replay.journal.lease_paths import MARK, portable
 from agentnode.replay.journal.marks import SCALARS
 from agentnode.replay.strict.application import Application, is_library
 from agentnode.replay.strict.containers import content_of, is_container, state_of
-from agentnode.replay.strict.lists import MIN_ITEMS, MIN_SHORTCUT_BYTES, TRACEBACK, Encoded
+from agentnode.replay.strict.lists import MIN_ITEMS, TRACEBACK, Encoded
 from coord.client import Fence
 from coord.client.serializer.plain import DICTS, SECRETS
 from coord.common.checksum import crc32
@@ -317,13 +317,11 @@ class Reader:
                 start = len(self._image)
                 text = self._text_or_list(value)
                 images[name] = self._image[start:]
-                if not isinstance(text, str):
-                    is_large = len(text.image) >= MIN_SHORTCUT_BYTES and not text.has_traceback
-                    if is_large and shortcuts is not None:
-                        texts.append((name, text))
-                        kept[name], has_large_list = value, True
-                        continue
-                    text = text.text
+                if not isinstance(text, str) and shortcuts is not None and text.needs_shortcut:
+                    texts.append((name, text))
+                    kept[name], has_large_list = value, True
+                    continue
+                text = text if isinstance(text, str) else text.text
                 if TRACEBACK in text and "agentnode" in text:
                     text = _TRACEBACKS.sub("", text)
                 # A string of another class, such as an enum's member, equals the plain one.

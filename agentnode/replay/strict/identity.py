@@ -170,8 +170,9 @@ class Identities:
         """Collect the shortcuts that the keys of the recorded steps have."""
         for address, _ in filter(None, self._history.addresses.values()):
             if address.hints.marks and (shortcut := marks_in(address.hints.marks).values):
-                if not address.named and (found := name_and_data(address))[0] != address.identity:
-                    self.shortcuts[shortcut] = found[1]
+                name, data = name_and_data(address)
+                if name != address.identity:  # a long one is shortened, and has lost its digest
+                    self.shortcuts[shortcut] = data
 
     def free(self) -> None:
         """Free what the run's calls have referred to."""

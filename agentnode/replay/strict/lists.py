@@ -36,6 +36,11 @@ class Encoded(NamedTuple):
     has_traceback: bool = False
 
     @property
+    def needs_shortcut(self) -> bool:
+        """True for a large list, unless a traceback may have to be removed from its whole text."""
+        return len(self.image) >= MIN_SHORTCUT_BYTES and not self.has_traceback
+
+    @property
     def text(self) -> str:
         """The list as JSON."""
         return "".join(("[", *self.texts, "]"))

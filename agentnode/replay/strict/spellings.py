@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Container, Iterator
 from ipaddress import IPv6Address, IPv6Interface, IPv6Network
 from types import NoneType, UnionType
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from agentnode.base.outcome import text_of
 from agentnode.replay.journal.argument_hashes import in_hexadecimal
@@ -54,8 +54,8 @@ class _FormerReader(Reader):
         self.met.append(id(value))
         return former
 
-    def _of_long_list(self, items: list[Any]) -> str:
-        raise TypeError("this shortcut has the current spellings")
+    def _of_long_list(self, items: list[Any]) -> NoReturn:
+        raise TypeError("a remembered list has the current spellings")
 
 
 def _former_spelling(value: Any) -> list[str] | None:

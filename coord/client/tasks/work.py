@@ -16,10 +16,10 @@ from typing import Any, Final
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.journal_types import JournalEntry
-from coord.client.tasks.convert import checked, groups, item_results, journal_entry, size_of
 from coord.client.session import Session
 from coord.client.tasks.admission import Admission
 from coord.client.tasks.claims import claimed_task
+from coord.client.tasks.convert import journal_entry
 from coord.client.tasks.emitting import Emitter
 from coord.client.tasks.held import SUSPEND, HeldTasks
 from coord.client.tasks.loading import loaded

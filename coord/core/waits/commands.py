@@ -12,7 +12,7 @@ wait has timed out even if a signal has arrived meanwhile.
 A handler that waits for several things at the same time suspends its task without a key. Any signal
 resumes it, and the next holder decides which of its waits has ended.
 
-A worker may ask to keep its handler alive instead: see `coord.core.tasks.attempts.keeping_alive`."""
+A worker may keep its handler alive instead: see `coord.core.tasks.attempts.keeping_alive`."""
 
 from __future__ import annotations
 

@@ -115,7 +115,8 @@ async def test_a_long_wait_suspends(shape, alive_s):
 @pytest.mark.parametrize(
     ("options", "state"),
     [
-        ({"concurrency_key": "k", "concurrency_limit": 1}, TaskState.SUSPENDED),
+        ({"concurrency_key": "k", "concurrency_limit": 2}, TaskState.SUSPENDED),
+        ({"concurrency_key": "k", "concurrency_limit": 1}, TaskState.CLAIMED),  # it is exclusive
         ({"limits": {"api": 1}}, TaskState.SUSPENDED),
         ({"resources": {"gpu": 1}}, TaskState.SUSPENDED),
         ({"fairness_key": "tenant"}, TaskState.CLAIMED),
@@ -129,6 +130,20 @@ async def test_a_run_suspends_if_that_frees_something(options, state):
         handle = await run.options(**options).submit("sleep")
         assert await state_of(cluster, handle) is state
         assert await handle.result() == ROUNDS
+
+
+async def test_a_child_that_shares_its_parents_key_is_not_delayed():
+    agent = Agent(queue="q")
+
+    @agent.task(concurrency_key="k", concurrency_limit=1)
+    async def run(ctx: Context, depth: int) -> int:
+        return depth and await ctx.call(run, depth - 1) + 1
+
+    async with checked_cluster(keep_alive=True) as cluster:
+        cluster.work(agent)
+        began = cluster.now
+        assert await (await run.submit(2)).result() == 2
+        assert (cluster.now - began).total_seconds() < 0.1
 
 
 @pytest.mark.parametrize("how", ["stop", "drain", "pause task", "pause queue"])

@@ -18,6 +18,7 @@ from coord.core.scheduling.tenants import FairnessCharge
 from coord.core.tasks.attempts.suspension import is_halted
 from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.mail import mailbox_in
+from coord.core.tasks.queues.exclusion import is_holder
 from coord.core.tasks.records import Lease, Task, Wait
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm
@@ -45,9 +46,9 @@ def must_suspend(tables: TaskTables, task: Task, lease: Lease, wait: Wait) -> bo
 
 
 def _keeps_turn(tables: TaskTables, task: Task, needs: Needs) -> bool:
-    """Only a descendant can run under an ordered key while its holder is suspended."""
+    """Only a descendant can run under an ordered or exclusive key while its holder is suspended."""
     may_share = task.serial in tables.family.children and not mailbox_in(needs.concurrency_key)
-    return needs.concurrency_strategy in ORDERED and not may_share
+    return (needs.concurrency_strategy in ORDERED or is_holder(task)) and not may_share
 
 
 def begin(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wait) -> None:

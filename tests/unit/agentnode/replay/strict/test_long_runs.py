@@ -17,7 +17,7 @@ from pydantic import BaseModel, Field, SecretStr
 
 from agentnode.replay.execution import pacing
 from agentnode.replay.execution.branches import Branch
-from agentnode.replay.strict import data
+from agentnode.replay.strict import data, lists
 from agentnode.replay.strict.application import Application
 
 
@@ -63,7 +63,7 @@ def test_a_remembered_list_has_the_digest_of_a_full_reading(monkeypatch, kinds, 
             patch.setattr(data, "MIN_ITEMS", 10**9)
             assert found == digest_of(messages, Application())
         with monkeypatch.context() as patch:
-            patch.setattr(data, "MIN_SHORTCUT_BYTES", 0)
+            patch.setattr(lists, "MIN_SHORTCUT_BYTES", 0)
             read = data.Reader(application).read({"#1": messages}, shortcuts)
             assert read.digest == found
             shortcuts[read.shortcut] = found
