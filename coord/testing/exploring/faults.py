@@ -70,11 +70,6 @@ class Point(NamedTuple):
     forms: Forms
     at_ms: int
 
-    @property
-    def is_wait(self) -> bool:
-        """True if a handler waits here."""
-        return "recorded the wait" in self.action
-
 
 class Fault(NamedTuple):
     """A fault at a point. A `date` or `keep_alive` fault has no point."""

@@ -62,7 +62,7 @@ class Frontier:
             self._push((rounds[action, fault.form], order), (fault,))
             rounds[action, fault.form] += 1
         self._add_variants(baseline)
-        if Kind.KEEP_ALIVE in kinds and any(one.is_wait for one in baseline.points):
+        if Kind.KEEP_ALIVE in kinds and baseline.has_suspended:
             self._push((0, 2), (KEEP_ALIVE,))
         self.untried_singles = {schedule for _, schedule in self._waiting}
         self._singles = len(self.untried_singles)

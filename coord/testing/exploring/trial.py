@@ -9,7 +9,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from agentnode.base.outcome import Unhandled
+from agentnode.base.outcome import Suspended, Unhandled
 from agentnode.handler.nondeterminism.scan import findings_in
 from agentnode.handler.registry import Registry
 from coord.client import Client, CoordError, Task, TaskState, WorkflowState
@@ -60,6 +60,7 @@ class Trial:
     elapsed_ms: int = 0
     jumps: int = 0
     can_deploy: bool = False
+    has_suspended: bool = False
 
     @property
     def is_complete(self) -> bool:
@@ -154,6 +155,7 @@ async def _run_on_cluster(setup: Setup, schedule: Schedule, baseline: Trial | No
     finally:
         injector.release_loop()
     trial.spare = {one.actor: one.spare for one in injector.attempts}
+    trial.has_suspended = any(isinstance(one.outcome, Suspended) for one in injector.attempts)
     trial.ends = {fault: freeze.ends for fault, freeze in injector.freezes.items()}
     trial.strikes = [
         one._replace(text=one.text + freeze.woke)
