@@ -19,7 +19,7 @@ from coord.common.records import dataclass
 from coord.core.base.levels import LIVE_WAITS_LEVEL
 
 MAX_RUNS: Final = 1_000
-MAX_BYTES: Final = 128 * 1024 * 1024  # of their payloads and journals
+MAX_BYTES: Final = 128 * 1024 * 1024  # of their payloads and outcomes
 MIN_ENTRIES: Final = 16  # a shorter journal replays in about the time of one request
 _BASE_S: Final = 1.0
 _PER_ENTRY_S: Final = 0.001
@@ -30,10 +30,11 @@ _ARRIVAL_S: Final = 0.05  # how long a new task waits for a slot before it is re
 @dataclass(slots=True, eq=False)
 class LiveWait:
     """One request to keep a handler alive. `wake` is called when the wait may be able to end, or
-    `must_suspend` was set. `size` is None unless the cluster has agreed."""
+    `must_suspend` was set. `size` is that of the run's payload and outcomes."""
 
     wake: Callable[[], None]
-    size: int | None = None
+    size: int
+    is_granted: bool = False
     must_suspend: bool = False
 
     def notify(self, must_suspend: bool) -> None:
@@ -69,19 +70,18 @@ class LiveWaits:
         is set."""
         await self._report(held)
         entry: JournalEntry | None
-        entry, wait.size = await self._work._suspend_or_keep(
+        entry, wait.is_granted = await self._work._suspend_or_keep(
             held.claim, on_wakeup=None if wait.must_suspend else wait.notify, **request
         )
-        if entry is None and wait.size is None:
+        if entry is None and not wait.is_granted:
             held.spending.closed = True
         return entry
 
     @contextlib.contextmanager
     def keeping(self, held: HeldTask, wait: LiveWait) -> Iterator[None]:
         """Count a wait to which the cluster has agreed, and stop the attempt's timeout."""
-        size = wait.size or 0
         self._waits.add(wait)
-        self._bytes += size
+        self._bytes += wait.size
         is_full = len(self._waits) > MAX_RUNS or self._bytes > MAX_BYTES
         wait.must_suspend |= is_full or self._is_draining
         held.continued_s = math.inf
@@ -90,7 +90,7 @@ class LiveWaits:
         finally:
             held.continued_s = clock.now_s()
             self._waits.remove(wait)
-            self._bytes -= size
+            self._bytes -= wait.size
 
     def drain(self) -> None:
         """Suspend the waiting runs, and keep no more alive."""

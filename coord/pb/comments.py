@@ -1199,7 +1199,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.SuspendRequest.suspend_now": "Suspend a task that was kept alive, with the wait's original deadline.",
     "coord.v1.SuspendRequest.timeout_ms": "Absent = wait indefinitely; 0 = only poll for a signal.",
     "coord.v1.SuspendResponse.ended": "The outcome of the wait. If absent, the task is suspended and the caller no longer holds it, unless `kept_alive` is set.",
-    "coord.v1.SuspendResponse.run_bytes": "With `kept_alive`: the size of the task's payload and journal.",
+    "coord.v1.SuspendResponse.kept_alive": "The request's `keep_alive` was granted, so the caller still holds the task.",
     "coord.v1.SwitchBackupBranchRequest": "The log entry with which a leader ends its predecessor's branch of backups, and begins its own.",
     "coord.v1.SwitchBackupBranchRequest.branch": "Empty = begin none.",
     "coord.v1.SwitchBackupBranchRequest.floor": "Up to this index, a file of an unknown branch counts as one of an earlier leader.",

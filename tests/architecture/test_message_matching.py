@@ -44,6 +44,7 @@ THIRD_PARTY = {
     # git, parsers, and Python's own errors and tracebacks
     "agentnode.replay.journal.call": "_identity",
     "agentnode.replay.strict.data": "read",
+    "agentnode.replay.strict.lists": "encode",
     "coord.client.diagnosis.failures": "summary",
     "coord.core.mailboxes.requests": "short_error",
     "coord.security.credentials": "_values_in",

@@ -118,6 +118,7 @@ class Run:
         self.handled_children: set[str] = set()  # a retry of the task leaves these failed
         self.commits: Commits | None = None  # from the first atomic step on
         self.running_effects: set[asyncio.Future[None]] = set()
+        self.observed_bytes = 0  # of the outcomes that the handler has received
         self.replayed_to = 0  # the highest position whose outcome the handler has seen again
         # ---- for `agentnode.handler.messages`
         self.has_received = False
@@ -502,6 +503,8 @@ class Run:
 
     def observe(self, call: Call, origin: Origin, outcome: bytes | BaseException) -> None:
         """Report what the handler gets from a call to whoever checks the replay."""
+        if type(outcome) is bytes:
+            self.observed_bytes += len(outcome)
         if self.services.observe is None or origin.scope is not None:
             return
         if not isinstance(outcome, TaskCancelledError):  # that ends the run, and is no outcome

@@ -86,7 +86,7 @@ async def suspend(
         entry = await call()
     finally:
         held.settling = False
-    if entry is None and (live is None or live.size is None):
+    if entry is None and (live is None or not live.is_granted):
         held.lost = True
         held.cancel_detail = "the task is already suspended, but its handler kept running"
     return entry
@@ -138,6 +138,7 @@ class Handler(Protocol):
 
     branches: Branches
     calls: OpenCalls
+    observed_bytes: int
     order: Order
     source: str  # changes with the handler's file
 
@@ -532,7 +533,7 @@ class Waits:
                 request = Suspension(wait.slot.key, signals, left_ms, keeps)
                 request = request._replace(live=self._live_wait(names))
                 is_suspended = await self._ask(wait, request)
-            if is_suspended and request.live is not None and request.live.size is not None:
+            if is_suspended and request.live is not None and request.live.is_granted:
                 is_suspended = await self._stay_alive(request, request.live)
             if is_suspended:
                 awaited = [name for name in request.signals if not name.startswith(_OUTDATED)]
@@ -557,7 +558,8 @@ class Waits:
         if any(name in self.questions or name.startswith(_APPROVAL) for name in names):
             return None
         is_soon = bool(names) or (self._left_ms() or 0) <= left_s * 1_000
-        return LiveWait(self._changed.set) if is_soon else None
+        size = len(self._held.claim.payload) + self._handler.observed_bytes
+        return LiveWait(self._changed.set, size) if is_soon else None
 
     async def _stay_alive(self, request: Suspension, live: LiveWait) -> bool:
         """Wait until a wait may end and a slot is free, or suspend the task. Return whether it is

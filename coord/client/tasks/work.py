@@ -205,9 +205,9 @@ class Work(HeldTasks):
 
     async def _suspend_or_keep(
         self, task: ClaimedTask, *, on_wakeup: Callable[[bool], object] | None, **request: Any
-    ) -> tuple[JournalEntry | None, int | None]:
+    ) -> tuple[JournalEntry | None, bool]:
         """Send a SuspendRequest with `keep_alive` or, without `on_wakeup`, with `suspend_now`.
-        Return the end of the wait, and the size of the run if it is kept alive."""
+        Return the end of the wait, and whether the task is kept alive."""
         key = task.task_id, task.fencing_token
         await self._emitter.flush({key}, self._core.deadline(None).remaining_s / 2)
         if on_wakeup is not None and key in self._leases:
@@ -225,7 +225,7 @@ class Work(HeldTasks):
 
         reply = await self._core.write(SUSPEND, build, None)
         ended = journal_entry(reply.ended) if reply.HasField("ended") else None
-        return ended, reply.run_bytes if reply.kept_alive else None
+        return ended, reply.kept_alive
 
     @property
     def _spare_slots(self) -> int:

@@ -44,7 +44,7 @@ from coord.core.base.levels import (
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
-from coord.core.base.values import Value, size_of
+from coord.core.base.values import Value
 from coord.core.domain import CommandSpec, Domain, Trim, always, compression_trim, under_way
 from coord.core.journal.approvals import approval_in
 from coord.core.journal.queries import unsealing_us
@@ -152,9 +152,9 @@ class Waited(NamedTuple):
 
 
 class KeptAlive(NamedTuple):
-    """A live wait has begun. `size` is that of the task's payload and journal, in bytes."""
+    """A live wait has begun."""
 
-    size: int
+    revision: int
 
 
 def _without_live_waits(command: WaitTask) -> None:
@@ -231,7 +231,7 @@ def _suspend(
     if command.keep_alive and not keeping_alive.must_suspend(tables.tasks, task, lease, wait):
         keeping_alive.begin(ctx, tables.tasks, task, lease, wait)
         task.mod_revision = ctx.next_revision()
-        return KeptAlive(size_of(task.payload) + task.journal_size + task.journal_ref_bytes)
+        return KeptAlive(task.mod_revision)
     if ctx.level >= IDLE_RESTART_LEVEL and _is_idle_restart(tables, task, wait):
         refund_rates(tables.tasks, task)
     suspend(ctx, tables.tasks, task, lease, wait)

@@ -46,7 +46,7 @@ def _wait(m: pb.SuspendRequest) -> WaitTask:
 
 def _waited(command: WaitTask, reply: Waited | KeptAlive, lookup: Lookup) -> Message:
     if isinstance(reply, KeptAlive):
-        return pb.SuspendResponse(kept_alive=True, run_bytes=reply.size)
+        return pb.SuspendResponse(kept_alive=True)
     number = reply.number
     entry = entry_of(lookup.state, serial_of(command.task_id), number) if number else None
     return pb.SuspendResponse(
