@@ -177,6 +177,25 @@ async def quota_by_date(cluster):
     assert world["reserve"] == world["release"]
 
 
+def connect() -> None:
+    world["connections"] = world.get("connections", 0) + 1
+
+
+def connections() -> int:
+    return world["connections"]
+
+
+@agent.task()
+async def poll(ctx: Context) -> int:
+    connect()
+    await ctx.sleep(500)
+    return await ctx.step(connections)
+
+
+async def reconnect_by_restart(cluster):
+    assert await run(cluster, poll) > 1
+
+
 def quote(amount: int) -> int:
     return amount
 

@@ -11,6 +11,7 @@ from agentnode.base import live_waits
 from coord.client import TaskState
 from coord.testing import LocalCluster, explore
 from tests.support.deployments import checked_cluster
+from tests.support.planted_faults import reconnect_by_restart
 
 pytestmark = pytest.mark.slow
 
@@ -289,25 +290,17 @@ async def test_a_live_run_survives_a_crash_at_every_point():
             await scenario(crashing)
 
 
-async def test_explore_finds_what_only_a_live_handler_does():
-    agent, starts = Agent(queue="q"), Log()
-    outside = weakref.ref(starts)
-
-    @agent.task()
-    async def run(ctx: Context) -> None:
-        outside().append("start")
-        await ctx.sleep(10)
-
-    async def scenario(cluster: LocalCluster) -> None:
-        starts.clear()
-        cluster.work(agent)
-        await (await run.submit()).result()
-        assert len(starts) > 1
-
+async def test_explore_repeats_a_run_with_live_handlers():
     with pytest.raises(AssertionError) as found:
-        await explore(scenario, without=["warnings", "date", "delay", "leader", "lost_reply"])
-    notes = "\n".join(found.value.__notes__)
-    assert "workers keep handlers alive" in notes
-    assert "0 keep_alive" in notes
-    with pytest.raises(AssertionError):
-        await explore(scenario, seed="0 keep_alive", without=["warnings"])
+        await explore(reconnect_by_restart, seed="0 keep_alive")
+    assert "workers keep handlers alive" in found.value.__notes__[0]
+
+
+async def test_a_run_is_kept_alive_once_its_journal_is_long():
+    agent, run, _, log = application()
+    async with checked_cluster(keep_alive=True) as cluster:
+        workers = cluster.work(agent)
+        await cluster.settle()
+        workers._fleet.processes[0]._worker._live_waits.min_entries = live_waits.MIN_ENTRIES
+        assert await (await run.submit("sleep", 40)).result() == 40
+        assert log.count("start") == 10  # the first, and one after each of nine sleeps

@@ -28,6 +28,7 @@ MISTAKES = [
     ("delay", planted.last_signal_as_newest),
     ("date", planted.quota_by_date),
     ("deploy", planted.edit_before_a_commitment),
+    ("keep_alive", planted.reconnect_by_restart),
 ]
 
 
