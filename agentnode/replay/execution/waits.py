@@ -587,11 +587,9 @@ class Waits:
                 self._polled_s = -math.inf
                 return False
             live.must_suspend = True
-            return (
-                await self._ask(waits[0], request)
-                if request.key
-                else (await self._request(request) is None)
-            )
+            if request.key:
+                return await self._ask(waits[0], request)
+            return await self._request(request) is None
 
     def _is_deadline_due(self) -> bool:
         now_ms = self.now_ms()

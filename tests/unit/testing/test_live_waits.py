@@ -6,7 +6,7 @@ import weakref
 
 import pytest
 
-from agentnode import Agent, Context, WaitTimeoutError
+from agentnode import Agent, Context, TaskContext, WaitTimeoutError
 from agentnode.base import live_waits
 from coord.client import TaskState
 from coord.testing import LocalCluster, explore
@@ -207,6 +207,34 @@ async def test_a_worker_that_is_lost_after_a_wait_is_counted():
         workers.kill()
         await cluster.advance(60)
         assert await state_of(cluster, handle) is TaskState.DEAD
+
+
+async def test_a_sync_handler_is_kept_alive_until_its_workflow_is_paused():
+    agent, starts = Agent(queue="q"), Log()
+    outside = weakref.ref(starts)
+
+    @agent.task()
+    def run(ctx: TaskContext) -> int:
+        outside().append("start")
+        ctx.sleep(100)
+        return ctx.wait("go", returns=int)
+
+    @agent.workflow()
+    def flow():
+        return run.node()
+
+    async with checked_cluster(keep_alive=True) as cluster:
+        client = cluster.client
+        cluster.work(agent, slots=1)
+        handle = await flow.start()
+        await cluster.advance(0.5)
+        (task,) = await client.tasks.list("q")
+        assert (task.state, len(starts)) == (TaskState.CLAIMED, 1)
+        await client.workflows.pause(handle.workflow_id)
+        await client.tasks.signal(task.task_id, "go", b"7")
+        assert await state_of(cluster, task) is TaskState.SUSPENDED
+        await client.workflows.resume(handle.workflow_id)
+        assert (await handle.result(), len(starts)) == (7, 2)
 
 
 async def test_a_waiting_run_can_be_cancelled():
