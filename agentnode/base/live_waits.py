@@ -54,7 +54,7 @@ class LiveWaits:
         self._waits: set[LiveWait] = set()
         self._bytes = 0
         self._is_draining = False
-        self._continued: set[HeldTask] = set()  # they have taken back a slot
+        self.continued: set[HeldTask] = set()  # they have taken back a slot
         self._line: dict[HeldTask, asyncio.Future[None]] = {}  # they count as active, but wait
 
     def limit_s(self, held: HeldTask, entries: int) -> float:
@@ -100,23 +100,19 @@ class LiveWaits:
 
     async def resume(self, held: HeldTask, timeout_s: float) -> bool:
         """Wait until a handler that has taken its slot back may use it. Return whether it may."""
-        self._continued.add(held)
+        self.continued.add(held)
         return await self._acquire(held, timeout_s)
 
-    @property
-    def is_crowded(self) -> bool:
-        """True if a task that has arrived must be admitted, because its slot may be in use."""
-        return bool(self._continued) and self._work._spare_slots < 0
-
     async def admit(self, held: HeldTask) -> bool:
-        """Wait briefly for a slot for a new task. Return whether it has one."""
-        return held.claim.gang is not None or await self._acquire(held, _ARRIVAL_S)
+        """Wait briefly for a slot for a new task, because a handler that has `continued` may be
+        using it. Return whether it has one."""
+        may_start = self._work._spare_slots >= 0 or held.claim.gang is not None
+        return may_start or await self._acquire(held, _ARRIVAL_S)
 
     def ended(self, held: HeldTask) -> None:
         """Note that an attempt has freed its slot."""
-        if self._continued:
-            self._continued.discard(held)
-            self.assign_slots()
+        self.continued.discard(held)
+        self.assign_slots()
 
     def assign_slots(self) -> None:
         """Give the free slots to the tasks that have waited longest."""

@@ -430,7 +430,8 @@ class Worker:
         finally:
             self._offer.handler_ended(held)
             self._work.free_slot(held.claim)
-            self._live_waits.ended(held)
+            if self._live_waits.continued:
+                self._live_waits.ended(held)
 
     async def _wait_for_stuck(self, held: HeldTask, handler: asyncio.Task[Outcome]) -> None:
         """Wait for a handler that ignores its cancellation. It keeps its slot, and everybody can
@@ -492,7 +493,7 @@ class Worker:
                 self._log.warning("claim arrived too late", **about)
                 await self._settlement.confirm_stop(held)
                 return None
-            if self._live_waits.is_crowded and not await self._live_waits.admit(held):
+            if self._live_waits.continued and not await self._live_waits.admit(held):
                 held.settling = True
                 await self._settlement.give_back(held)
                 return None

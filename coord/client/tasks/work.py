@@ -373,7 +373,8 @@ class Work(HeldTasks):
     def _forget(self, key: Key) -> bool:
         """Forget a task that is not held any more. Return False if it was forgotten already."""
         self._pauses.pop(key, None)
-        self._on_wakeup.pop(key, None)
+        if key in self._on_wakeup:
+            del self._on_wakeup[key]
         self._emitter.forget(key)
         return self._leases.pop(key, None) is not None
 
