@@ -120,6 +120,7 @@ class Run:
         self.handled_children: set[str] = set()  # a retry of the task leaves these failed
         self.commits: Commits | None = None  # from the first atomic step on
         self.running_effects: set[asyncio.Future[None]] = set()
+        self.observed_bytes = 0  # of the outcomes that the handler has received
         self.replayed_to = 0  # the highest position whose outcome the handler has seen again
         # ---- for `agentnode.handler.messages`
         self.has_received = False
@@ -275,8 +276,7 @@ class Run:
             return await self.rules.failures.prepare_retry(outcome) if is_retried else outcome
         finally:
             try:
-                activity = self.held.activity
-                if self.locks or self.files or activity.has_locks or activity.commands:
+                if self.holds_resources():
                     await self._leave()
             finally:
                 self._free()
@@ -505,6 +505,8 @@ class Run:
 
     def observe(self, call: Call, origin: Origin, outcome: bytes | BaseException) -> None:
         """Report what the handler gets from a call to whoever checks the replay."""
+        if type(outcome) is bytes:
+            self.observed_bytes += len(outcome)
         if self.services.observe is None or origin.scope is not None:
             return
         if not isinstance(outcome, TaskCancelledError):  # that ends the run, and is no outcome
@@ -643,6 +645,10 @@ class Run:
         if self.held.activity.delays_suspension():
             return True
         return self.locks is not None and self.locks.delays_suspension()
+
+    def holds_resources(self) -> bool:
+        activity = self.held.activity
+        return bool(self.locks or self.files or activity.has_locks or activity.commands)
 
     def waiting_begins(self) -> None:
         """Start the grace period again. A branch that has outlived the handler cannot wait, because
