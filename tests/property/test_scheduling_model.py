@@ -545,6 +545,54 @@ def test_a_delayed_task_keeps_its_turn_in_an_ordered_key() -> None:
     run([("submit", {"specs": specs}), claim, later, claim], 500)
 
 
+def _rival(queue: str, priority: int, costs: tuple[int, int, int], user: str, tenant: str) -> Any:
+    limits = tuple([(name, cost) for name, cost in zip("lm", costs, strict=False) if cost])
+    demands = Demands((), (("gpu", costs[2]),) if costs[2] else (), limits)
+    needs = Needs(demands if any(demands) else None, "", 0, tenant)
+    return TaskSpec(
+        queue, b"", priority, needs=needs if any(needs) else None, labels={"user": user}
+    )
+
+
+COSTS = st.sampled_from([0, 0, 1, 1, 1, 2, 3, 4])
+RIVALS = st.builds(
+    _rival,
+    QUEUES,
+    st.sampled_from([0, 0, 1]),
+    st.tuples(COSTS, COSTS, COSTS),
+    st.sampled_from("123"),
+    st.sampled_from(["", "", "x"]),
+)
+CONTESTED = {
+    **{kind: KINDS[kind][1] for kind in ("end", "take", "give_back", "pass_time")},
+    "restart_the_twin": {},
+    "submit": {"specs": st.lists(RIVALS, min_size=3, max_size=8)},
+    "claim": {**KINDS["claim"][1], "pick": st.sampled_from([0, 0, 0, 1])},
+}
+CONTESTS = st.lists(
+    st.sampled_from([*CONTESTED, "claim", "claim", "end"]).flatmap(
+        lambda kind: st.tuples(st.just(kind), st.fixed_dictionaries(CONTESTED[kind]))
+    ),
+    min_size=25,
+    max_size=50,
+)
+
+
+@pytest.mark.slow
+@settings(BUDGET, max_examples=examples(15), phases=[Phase.explicit, Phase.reuse, Phase.generate])
+@given(steps=CONTESTS, rates=st.tuples(RATES, RATES), expiries=st.sampled_from([2, 500]))
+def test_reservations_are_those_of_the_model(
+    steps: list[tuple[str, dict[str, Any]]], rates: tuple[Any, Any], expiries: int
+) -> None:
+    """Most tasks here compete for the same capacity, with different costs."""
+    same = {"slots": 3, "budget": None, "breaks": False}
+    limits = [
+        ("set_limit", {"name": name, "rate": rate, "by": by, **same})
+        for name, by, rate in zip("lm", ("", "user"), rates, strict=True)
+    ]
+    run([*limits, *steps], expiries)
+
+
 # Without shrinking, which would take longer than a test may; the long form shrinks.
 @pytest.mark.slow
 @EXPIRIES

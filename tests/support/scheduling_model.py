@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from fractions import Fraction
+from math import ceil
 
 from coord.core.scheduling.needs import ORDERED, Demands, Needs, Op, Strategy, Term
 
@@ -49,6 +50,11 @@ class ModelRate:
     def fits(self, now_ms: int, cost: int) -> bool:
         ahead_ms = max(self.arrival_ms - now_ms, Fraction(0))
         return ahead_ms + cost * self.interval_ms <= max(self.burst, cost) * self.interval_ms
+
+    def wait_ms(self, now_ms: int, cost: int, after: int = 0) -> int:
+        """How long a cost must wait, if `after` is taken first."""
+        ahead_ms = max(self.arrival_ms - now_ms, Fraction(0)) + after * self.interval_ms
+        return max(0, ceil(ahead_ms - (max(self.burst, cost) - cost) * self.interval_ms))
 
     def take(self, now_ms: int, cost: int) -> None:
         self.arrival_ms = max(self.arrival_ms, Fraction(now_ms)) + cost * self.interval_ms
@@ -135,6 +141,34 @@ class ModelTurns:
         self.weights[tenant] = weight
 
 
+Scope = tuple[str, str, str | None]
+"""A limit, its label, and the value of that."""
+
+
+@dataclass
+class ModelTurn:
+    """Who has last taken a scope. `block`: (serial, number of the lease, use), cost and end."""
+
+    expires_ms: int = 0
+    queue: str = ""
+    after_block: bool = False
+    block: tuple[tuple[int, int, int], int, int] | None = None
+
+
+@dataclass
+class ModelReserver:
+    """A ready task, or a block of a running one, for which capacity is kept."""
+
+    task: ModelTask
+    costs: dict[Scope, int]
+    wait_ms: int
+    keeps_rates: bool
+
+    @property
+    def keeps_slots(self) -> bool:
+        return self.wait_ms <= 1_000
+
+
 class SlowScheduler:
     """Ready and running tasks, those that become ready later, and who may have which one.
     `breaker_room`: how many tasks the breaker of a limit, or of one key of it, lets through."""
@@ -153,6 +187,8 @@ class SlowScheduler:
         self.turns: dict[str, ModelTurns] = {}
         self.behind: set[int] = set()  # the tasks with an ordered key that wait for older ones
         self._admitted: set[int] = set()
+        self._limit_turns: dict[Scope, ModelTurn] = {}
+        self._leases: dict[int, int] = {}  # how many each task has had
 
     # ---- what is in use
 
@@ -194,19 +230,152 @@ class SlowScheduler:
         granted: list[int] = []
         probed: list[tuple[str, str | None]] = []
         for queue in queues:
+            passed_over: set[object] = set()  # a claim does not return to a kind of tasks
             while len(granted) < most:
                 takeable = [
                     task
                     for task in self.ready.values()
                     if task.queue == queue and self._may_take(session_id, task, probed)
                 ]
-                if not takeable:
+                task = self._first_unreserved(session_id, takeable, passed_over, probed)
+                if task is None:
                     break
-                task = min(takeable, key=self._place)
                 self._begin(session_id, task)
                 probed += [key for key in self._keys(task) if self.breaker_room(*key) == 1]
                 granted.append(task.serial)
         return granted
+
+    # ---- what is reserved. No session declares its slots, so only the one that asks is free.
+
+    def _first_unreserved(
+        self,
+        session_id: int,
+        takeable: list[ModelTask],
+        passed_over: set[object],
+        probed: list[tuple[str, str | None]],
+    ) -> ModelTask | None:
+        left = [one for one in takeable if (one.type, one.demands) not in passed_over]
+        left.sort(key=self._place)
+        free = [one for one in left if not self._is_reserved(session_id, one, probed)]
+        for task in left[: left.index(free[0])] if free else left:
+            if not any((one.type, one.demands) == (task.type, task.demands) for one in free):
+                passed_over.add((task.type, task.demands))
+        return free[0] if free else None
+
+    def _scope(self, task: ModelTask, name: str) -> Scope:
+        return (name, self.limits.get(name, ModelLimit()).by, self.value_of(task, name))
+
+    def _costs(self, task: ModelTask) -> dict[Scope, int]:
+        return {self._scope(task, name): cost for name, cost in task.demands.limits}
+
+    def _turn(self, scope: Scope) -> ModelTurn | None:
+        turn = self._limit_turns.get(scope)
+        return turn if turn is not None and turn.expires_ms > self.now_ms else None
+
+    def _keep_turn(self, scope: Scope) -> ModelTurn:
+        turn = self._limit_turns[scope] = self._turn(scope) or ModelTurn()
+        turn.expires_ms = self.now_ms + 60_000
+        return turn
+
+    def _wanting(self, scope: Scope) -> list[ModelTask]:
+        return [one for one in self.ready.values() if scope in self._costs(one)]
+
+    def _reserver(
+        self, task: ModelTask, costs: dict[Scope, int], probed: list[tuple[str, str | None]]
+    ) -> ModelReserver | None:
+        wait_ms, lacks_slots = 0, False
+        for (name, _, value), cost in costs.items():
+            limit = self.limit_of(task, name)
+            if limit is None:
+                continue
+            if (name, value) in probed or not self._lacks_only_capacity(task, name, cost):
+                return None
+            lacks_slots |= (
+                limit.slots is not None and self.of_limit(name, value) + cost > limit.slots
+            )
+            wait_ms = max(wait_ms, limit.rate.wait_ms(self.now_ms, cost) if limit.rate else 0)
+        return ModelReserver(task, costs, wait_ms, wait_ms > 0 or not lacks_slots)
+
+    def _first(
+        self,
+        session_id: int,
+        tasks: list[ModelTask],
+        probed: list[tuple[str, str | None]],
+        *,
+        at_key: bool,
+    ) -> ModelReserver | None:
+        """The first of these tasks that reserves. One that waits for a key of a limit reserves
+        nothing but that."""
+        worker = self.workers[session_id]
+        for task in sorted(tasks, key=self._place):
+            wanted = task.demands.resources
+            if not self._suits(worker, task) or any(
+                worker.resources.get(n, 0) < a for n, a in wanted
+            ):
+                continue
+            keyed = [(n, cost) for n, cost in task.demands.limits if self._scope(task, n)[1]]
+            if not at_key and not all(self._fits(task, name, cost) for name, cost in keyed):
+                continue
+            found = self._reserver(task, self._costs(task), probed)
+            if found is not None:
+                if not found.wait_ms and not self._has_resources(session_id, task):
+                    found.keeps_rates = False
+                return found
+        return None
+
+    def _keeps(self, other: ModelReserver | None, task: ModelTask, scope: Scope, cost: int) -> bool:
+        limit = self.limit_of(task, scope[0])
+        if other is None or limit is None:
+            return False
+        needed, used = other.costs[scope], self.of_limit(scope[0], scope[2])
+        if other.keeps_slots and limit.slots is not None and used + cost + needed > limit.slots:
+            return True
+        rate = limit.rate if other.keeps_rates else None
+        return rate is not None and rate.wait_ms(self.now_ms, needed, after=cost) > other.wait_ms
+
+    def _waiting_block(
+        self, scope: Scope, probed: list[tuple[str, str | None]]
+    ) -> ModelReserver | None:
+        turn = self._turn(scope)
+        if turn is None or turn.block is None or turn.after_block:
+            return None
+        (serial, lease, _), cost, until_ms = turn.block
+        if until_ms <= self.now_ms or serial not in self.running or self._leases[serial] != lease:
+            return None
+        return self._reserver(self.running[serial][0], {scope: cost}, probed)
+
+    def _is_reserved(
+        self, session_id: int, task: ModelTask, probed: list[tuple[str, str | None]]
+    ) -> bool:
+        costs, resources = self._costs(task), dict(task.demands.resources)
+
+        def ahead(other: ModelReserver | None) -> ModelReserver | None:
+            if other is None or self._place(other.task) >= self._place(task):
+                return None
+            is_smaller = any(costs.get(scope, 0) < cost for scope, cost in other.costs.items())
+            is_smaller |= any(resources.get(n, 0) < a for n, a in other.task.demands.resources)
+            return other if is_smaller else None
+
+        for scope, cost in costs.items():
+            rivals = [one for one in self._wanting(scope) if one.queue == task.queue]
+            first = ahead(self._first(session_id, rivals, probed, at_key=bool(scope[1])))
+            block = self._waiting_block(scope, probed)
+            if self._keeps(first, task, scope, cost) or self._keeps(block, task, scope, cost):
+                return True
+        for name, amount in resources.items():
+            rivals = [one for one in self.ready.values() if one.queue == task.queue]
+            rivals = [one for one in rivals if name in dict(one.demands.resources)]
+            first = ahead(self._first(session_id, rivals, probed, at_key=False))
+            free = self.workers[session_id].resources[name] - self.of_worker(session_id, name)
+            if (
+                first
+                and first.keeps_slots
+                and free - amount < dict(first.task.demands.resources)[name]
+            ):
+                return True
+        return False
+
+    # ---- what may run
 
     def _keys(self, task: ModelTask) -> list[tuple[str, str | None]]:
         return [(name, self.value_of(task, name)) for name, _ in task.demands.limits]
@@ -218,33 +387,49 @@ class SlowScheduler:
     def _may_take(
         self, session_id: int, task: ModelTask, probed: list[tuple[str, str | None]]
     ) -> bool:
-        worker, needs, demands = self.workers[session_id], task.needs, task.demands
+        return (
+            self._suits(self.workers[session_id], task)
+            and self._has_resources(session_id, task)
+            and all(self._fits(task, name, cost) for name, cost in task.demands.limits)
+            and not any(key in probed for key in self._keys(task))
+        )
+
+    def _suits(self, worker: ModelWorker, task: ModelTask) -> bool:
+        """Whether a worker suits a task whose concurrency key has room."""
+        needs = task.needs
         return (
             not worker.draining
             and task.serial not in self.behind
             and (not worker.types or task.type in worker.types)
-            and all(meets(worker.labels, term) for term in demands.terms)
-            and all(
-                self.of_worker(session_id, name) + amount <= worker.resources.get(name, 0)
-                for name, amount in demands.resources
-            )
+            and all(meets(worker.labels, term) for term in task.demands.terms)
             and (
                 not needs.concurrency_key
                 or self.of_key(task.queue, needs.concurrency_key) < needs.concurrency_limit
             )
-            and all(self._fits(task, name, cost) for name, cost in demands.limits)
-            and not any(key in probed for key in self._keys(task))
+        )
+
+    def _has_resources(self, session_id: int, task: ModelTask) -> bool:
+        offered = self.workers[session_id].resources
+        return all(
+            self.of_worker(session_id, name) + amount <= offered.get(name, 0)
+            for name, amount in task.demands.resources
         )
 
     def _fits(self, task: ModelTask, name: str, cost: int) -> bool:
         limit, value = self.limit_of(task, name), self.value_of(task, name)
-        if limit is None:
-            return True
+        return limit is None or (
+            self._lacks_only_capacity(task, name, cost)
+            and (limit.slots is None or self.of_limit(name, value) + cost <= limit.slots)
+            and (limit.rate is None or limit.rate.fits(self.now_ms, cost))
+        )
+
+    def _lacks_only_capacity(self, task: ModelTask, name: str, cost: int) -> bool:
+        limit, value = self.limit_of(task, name), self.value_of(task, name)
+        assert limit is not None
         used = self.of_limit(name, value)
         return (
             max(limit.paused_until_ms, self.limits[name].paused_until_ms) <= self.now_ms
-            and (limit.slots is None or used + cost <= limit.slots)
-            and (limit.rate is None or limit.rate.fits(self.now_ms, cost))
+            and (limit.slots is None or cost <= limit.slots)
             and (limit.budget is None or used + cost <= limit.budget.left(self.wall_ms))
             and self.breaker_room(name, value) > 0
         )
@@ -255,6 +440,13 @@ class SlowScheduler:
         turns = self.turns_of(task.queue)
         turns.take(task.needs.fairness_key)
         self._rest(task.queue)
+        self._leases[task.serial] = self._leases.get(task.serial, 0) + 1
+        for scope in self._costs(task):
+            others = [one for one in self.ready.values() if one.queue != task.queue]
+            is_shared = any(scope[0] in dict(one.demands.limits) for one in others)
+            if self._turn(scope) or (is_shared and self._wanting(scope)):
+                turn = self._keep_turn(scope)
+                turn.queue, turn.after_block = task.queue, False
         for name, cost in task.demands.limits:
             limit = self.limit_of(task, name)
             if limit is not None and limit.rate is not None:
@@ -272,8 +464,16 @@ class SlowScheduler:
             return None
         if limit.budget is not None and cost > limit.budget.amount:
             return None
+        scope, user = self._scope(task, name), (serial, self._leases[serial], number)
         if not self._fits(task, name, cost):
+            if self._lacks_only_capacity(task, name, cost) and self._wanting(scope):
+                self._keep_turn(scope).block = (user, cost, self.now_ms + 3_000)
             return False
+        if self._turn(scope) or self._wanting(scope):
+            turn = self._keep_turn(scope)
+            turn.after_block = True
+            if turn.block is not None and turn.block[0] == user:
+                turn.block = None
         self.uses[serial, name, number] = cost
         if limit.rate is not None:
             limit.rate.take(self.now_ms, cost)

@@ -370,6 +370,8 @@ FOLLOW_CODE_LEVEL: Final = 15
 """Schedules, rates and budgets follow what the connected workers declare."""
 CHECKED_BUDGETS_LEVEL: Final = 15
 """Budgets can be checked, and a model request is refused if its budget does not exist."""
+RESERVING_LEVEL: Final = 15
+"""Limits and resources are reserved for the task or the `ctx.limit` block that is next in line."""
 EXACT_RATES_LEVEL: Final = 15
 """Setting a rate keeps all that was used of it, including fractions."""
 DEFAULT_PINS_LEVEL: Final = 15

@@ -22,6 +22,7 @@ from coord.core.scheduling.blockers import (
     Blocker,
     Obstructed,
     behind_gang,
+    behind_reserver,
     held_by_key,
     held_by_limit,
     held_exclusively,
@@ -45,6 +46,7 @@ from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.parking import parked_reason, return_cause
 from coord.core.tasks.queues.exclusion import holders_ahead
 from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.reserving import Reservations, Reserved
 from coord.core.tasks.queues.turns import line_of_task
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.transitions import pinned_until_ms
@@ -53,6 +55,7 @@ ON_HOLD: Final[tuple[str, str]] = ("CLUSTER_ON_HOLD", "the cluster is on hold af
 MAX_WORKERS_SEEN: Final = 2_000
 _MAX_TASKS_SEEN: Final = 4_000
 _MAX_CLASSES_COUNTED: Final = 64
+_MAX_WORKERS_ASKED: Final = 4  # about reservations
 _SHOWN: Final = 5
 
 
@@ -86,7 +89,8 @@ def blockers_of(
         found += _limits(state, queue, task, moment(state, now_ms), caller)
     if not found:
         at = moment(state, now_ms)
-        found = _gang(state, queue, task, at) or _order(state, queue, task, workers, ahead)
+        found = _gang(state, queue, task, at) or _reserved(state, task, workers, at, caller)
+        found = found or _order(state, queue, task, workers, ahead)
     if not found and queue.ready.gangs:
         found = _behind_gang(state, queue, task, workers, moment(state, now_ms))
     return [one._replace(since_ms=task.since_ms) for one in found]
@@ -241,6 +245,30 @@ def _gang(state: State, queue: Queue, task: Task, at: Moment) -> list[Blocker]:
         return []
     tables: SchedulingTables = state.parts["scheduling"]
     return gang_blockers(tables, queue.name, _class_of(queue, task), at)
+
+
+def _reserved(
+    state: State, task: Task, workers: list[int], at: Moment, caller: Grants | None
+) -> list[Blocker]:
+    """Why a task waits although its limits and a worker have room: that is kept for another."""
+    tables, one = state.task_tables, _class_of(state.queues[task.queue], task)
+    if one.key[1] is None:
+        return []
+    found = Reservations(state.ctx, tables, at).against(task)
+    if found is None:
+        able = (each for each in workers if worker_room(tables.scheduling, each, one))
+        free = (each for each in able if has_free_slot(state, each))
+        for session_id in islice(free, _MAX_WORKERS_ASKED):
+            found = Reservations(state.ctx, tables, at, (session_id, task.queue)).against(task)
+            if found is None:
+                break
+    return [] if found is None else [held_by_reservation(found, caller)]
+
+
+def held_by_reservation(found: Reserved, caller: Grants | None) -> Blocker:
+    """Return the blocker of a reservation, which names its task if the caller may see that."""
+    task_id = found.task.task_id if sees(caller, found.task.queue) else ""
+    return behind_reserver(found.name, task_id, is_resource=found.is_resource)
 
 
 def _behind_gang(

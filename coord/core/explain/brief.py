@@ -22,10 +22,12 @@ from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.mail import REPLY, mailbox_in, shown_signals
 from coord.core.tasks.parking import parked_reason
 from coord.core.tasks.queues.exclusion import holders_ahead
+from coord.core.tasks.queues.reserving import Reservations
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import TaskState
 
 _MAX_DEPTH: Final = 4
+_RESERVATION_STEPS: Final = 100  # for each task of a list
 _MAX_SIGNALS: Final = 8
 
 
@@ -91,6 +93,9 @@ def _before_claim(state: State, task: Task, now_ms: int) -> Awaited:
         keys = [gate.key.name for gate in gates_for(tables, task)]
         for one in obstructions(tables, task.queue[0], needs.demands, moment(state, now_ms), keys):
             return Awaited("budget" if one.obstacle.kind == BUDGET else "limit", one.limit.name[1])
+        reservations = Reservations(state.ctx, state.task_tables, moment(state, now_ms))
+        if found := reservations.allow(_RESERVATION_STEPS).against(task):
+            return Awaited("limit", found.name)
     return Awaited("worker")
 
 

@@ -19,6 +19,7 @@ from coord.core.scheduling.blockers import (
     PLACEMENT,
     Blocker,
     behind_gang,
+    behind_reserver,
     has_rejected,
     held_by_key,
     held_by_limit,
@@ -42,6 +43,7 @@ from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.parking import is_foreign, return_cause
 from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.reserving import Reservations
 from coord.core.tasks.records import Task, serial_of_rank, task_id_of
 
 _MAX_CLASSES_SEEN: Final = 4_096  # of all queues together
@@ -128,6 +130,7 @@ def _look_at(
         return QueueForWorker(name, ready, 0, tuple(held))
     tables: SchedulingTables = state.parts["scheduling"]
     takeable = 0
+    reservations = Reservations(state.ctx, state.task_tables, at, (session_id, queue.name))
     found: dict[tuple[str, str], Blocker] = {}
     for one in islice(backlog.classes.values(), most_classes):
         room = room_for(tables, namespace, backlog, one, session_id, at)
@@ -136,6 +139,13 @@ def _look_at(
             if gang is not None and is_held_back(tables, session_id, gang):
                 room, size = 0, backlog.takeable_in(gang)
                 found["order", name] = behind_gang(name, size)
+        place = backlog.next_in(one)
+        if room and place and reservations.next_in(backlog, one) is None:
+            room, first = 0, state.tasks[serial_of_rank(place[2])]
+            if (reserved := reservations.against(first)) and len(found) < _MAX_BLOCKERS:
+                shown = reserved.task.task_id if reserved.task.queue == queue.name else ""
+                kept = behind_reserver(reserved.name, shown, is_resource=reserved.is_resource)
+                found.setdefault((kept.kind, kept.name), kept._replace(since_ms=first.since_ms))
         takeable += room
         if not room and len(found) < _MAX_BLOCKERS:
             first = _first_task(state, one)

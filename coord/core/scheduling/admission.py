@@ -20,7 +20,7 @@ from coord.core.scheduling.affinity import Circle, Pins
 from coord.core.scheduling.backlog import Backlog
 from coord.core.scheduling.errors import limit_not_found
 from coord.core.scheduling.lanes import ClassKey, SchedulingClass
-from coord.core.scheduling.limits import budgets, keys, limits
+from coord.core.scheduling.limits import budgets, keys, limits, turns
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.limits import KeyName, Moment
 from coord.core.scheduling.needs import UNBOUNDED, Demands, Needs
@@ -175,6 +175,7 @@ def start(
             at = (queue[0], name)
             key = keys.key_of(tables, at, holder.labels, holder.serial)
             _note_start(ctx, tables, at, key, cost, holder.serial)
+            turns.note_task(ctx, tables, turns.scope_of(at, key), queue)
 
 
 def start_use(

@@ -20,11 +20,13 @@ that was restored from a snapshot hands out the same tasks as the others.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from heapq import merge
+from collections.abc import Callable, Iterator
+from functools import partial
+from heapq import heapify, heappop, heappush, merge
 from itertools import islice
 from typing import Final
 
+from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.scheduling.affinity import Pins
 from coord.core.scheduling.lanes import (
@@ -40,6 +42,7 @@ from coord.core.scheduling.lanes import (
     SchedulingClass,
 )
 from coord.core.scheduling.needs import Needs, hold_name
+from coord.core.scheduling.rivals import RivalIndex
 from coord.core.scheduling.tenants import BY_COUNT, Tenants
 
 PLAIN_LANE: Final[LaneKey] = ("", "", 0, (), 0)
@@ -55,6 +58,7 @@ class Backlog(LaneOrder):
         "_by_head",
         "_is_view",
         "_present",
+        "_rivals",
         "_size",
         "charged_by",
         "classes",
@@ -74,6 +78,7 @@ class Backlog(LaneOrder):
         # whose tasks are counted here and not there.
         self.views: tuple[Backlog, ...] = ()
         self._is_view = False
+        self._rivals: RivalIndex | None = None
         self.charged_by = BY_COUNT  # what tenants are charged for
         self.classes: dict[ClassKey, SchedulingClass] = {}
         self.special: dict[ClassKey, SchedulingClass] = {}  # neither plain nor pinned
@@ -90,7 +95,7 @@ class Backlog(LaneOrder):
 
     def __contains__(self, task: tuple[str, Needs | None, int, tuple[Gate, ...]]) -> bool:
         kind, needs, rank, gates = task
-        lane = self._find(kind, needs, gates)
+        lane = self.find(kind, needs, gates)
         return lane is not None and rank in lane.ranks
 
     def __iter__(self) -> Iterator[int]:
@@ -122,6 +127,10 @@ class Backlog(LaneOrder):
         self.pins = pins
         for view in self.views:
             view.pins = pins
+
+    def compete(self, queue: Name, rivals: RivalIndex) -> None:
+        """List the classes that need limits or resources in an index, from the first one on."""
+        self.queue, self._rivals = queue, rivals
 
     # ---- tasks come and go
 
@@ -214,7 +223,7 @@ class Backlog(LaneOrder):
         self, kind: str, needs: Needs | None, rank: int, gates: tuple[Gate, ...] = NO_GATES
     ) -> int:
         """Return how many tasks of the same lane come before this one."""
-        lane = self._find(kind, needs, gates)
+        lane = self.find(kind, needs, gates)
         return 0 if lane is None else lane.ranks.rank(rank)
 
     def key_has_room(self, needs: Needs) -> bool:
@@ -290,6 +299,39 @@ class Backlog(LaneOrder):
                 return (rank >> MAJOR_SHIFT, self._passed(lane.key[0]), rank)
         return None
 
+    def open_places(self, one: SchedulingClass, lane_of: Callable[[int], Lane]) -> Iterator[Place]:
+        """Yield the first place of each open lane of a class, in order, starting with `next_in`.
+        `lane_of` finds the lane of a rank. The work depends only on how many are consumed."""
+        first = self.next_in(one)
+        if first is None:
+            return
+        yield first
+        if one.sorted is None:
+            return
+        # The top section lists only the first place of each further section, and each section only
+        # that of each tenant. The others are merged in when that place is reached.
+        sections = [one.top, *[section for section in one.aside if section.room()]]
+        sources: list[Iterator[Place]] = [iter(each.order) for each in sections]
+        heap = [(place, at) for at, each in enumerate(sources) if (place := next(each, None))]
+        heapify(heap)
+        merged: set[object] = {*sections}
+        last = first
+        while heap:
+            place, at = heappop(heap)
+            if place > last:
+                yield place
+                last = place
+            lane, known = lane_of(place[2]), len(sources)
+            section, tenant = lane.section, lane.key[0]
+            if section not in merged:
+                sources.append(iter(section.order))
+            if (share := section.shares[tenant]) not in merged:
+                sources.append(map(partial(self.place_of, tenant), share.heads))
+            merged.update((section, share))
+            for source in (at, *range(known, len(sources))):
+                if following := next(sources[source], None):
+                    heappush(heap, (following, source))
+
     def takeable_in(self, one: SchedulingClass) -> int:
         """Return how many tasks of this class their concurrency keys let run now."""
         if one.sorted is not None:
@@ -323,7 +365,8 @@ class Backlog(LaneOrder):
             key = self.keys[name] = Key(self.keys, name)
         return key
 
-    def _find(self, kind: str, needs: Needs | None, gates: tuple[Gate, ...]) -> Lane | None:
+    def find(self, kind: str, needs: Needs | None, gates: tuple[Gate, ...]) -> Lane | None:
+        """Return the lane of such tasks, if there is one."""
         found = self.classes.get((kind, None if needs is None else needs.demands))
         return None if found is None else found.lanes.get(_lane_key(needs, gates))
 
@@ -331,7 +374,7 @@ class Backlog(LaneOrder):
         self, kind: str, needs: Needs | None, gates: tuple[Gate, ...], *, arrives: bool
     ) -> Lane:
         """The lane of such tasks; made if there is none. `arrives`: its tenant may be new here."""
-        lane = self._find(kind, needs, gates)
+        lane = self.find(kind, needs, gates)
         if lane is not None:
             return lane
         self._clear_only()
@@ -349,6 +392,8 @@ class Backlog(LaneOrder):
                 self.special[class_key] = one
             if class_key[1] is not None and class_key[1].gang:
                 self.gangs[class_key] = one
+            if class_key[1] is not None and self._rivals is not None:
+                self._rivals.add(self.queue, one, class_key[1])
         if arrives and self.tenants is not None and key[0] not in self._present:
             self._arrive(key[0])
         return self._open(one, key, gates)
@@ -367,6 +412,7 @@ class Backlog(LaneOrder):
             self.tenants.arrive("")
 
     def _open(self, one: SchedulingClass, key: LaneKey, gates: tuple[Gate, ...]) -> Lane:
+        of_limits = () if self._is_view else gates
         if key[2]:
             gates = (*gates, self._gate(key[1], key[2]))
         if key[4]:
@@ -374,6 +420,8 @@ class Backlog(LaneOrder):
         lane = Lane(one, key, gates)
         for gate in gates:
             gate.lanes += 1
+        for gate in of_limits:
+            gate.key.lanes[lane] = None
         if one.lanes and one.sorted is None:
             self._sort(one)
         one.lanes[key] = lane
@@ -440,6 +488,8 @@ class Backlog(LaneOrder):
             elif not one.plain:
                 del self.special[one.key]
             self.gangs.pop(one.key, None)
+            if one.key[1] is not None and self._rivals is not None:
+                self._rivals.drop(self.queue, one, one.key[1])
         elif len(one.lanes) == 1 and one.key[1] is None and PLAIN_LANE in one.lanes:
             self._make_plain(one)
         left = self._present[tenant] - 1

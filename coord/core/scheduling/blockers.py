@@ -40,6 +40,7 @@ NO_WORKERS: Final = "NO_WORKERS"
 MISPLACED: Final = "PLACEMENT"
 GANG: Final = "GANG"
 BEHIND_GANG: Final = "BEHIND_GANG"
+RESERVED: Final = "RESERVED"
 AFFINITY: Final = "AFFINITY"
 PARKED: Final = "PARKED"
 
@@ -140,6 +141,15 @@ def behind_gang(queue: str, size: int) -> Blocker:
     """The blocker of what comes after a gang that holds slots back."""
     why = f"free slots are reserved for a gang of {size} tasks that is next in line"
     return Blocker(ORDER, queue, BEHIND_GANG, why, "the gang starts")
+
+
+def behind_reserver(name: str, task_id: str, *, is_resource: bool) -> Blocker:
+    """The blocker of a task for which a reservation leaves no room. `task_id` is the task that is
+    next in line, or empty if the caller may not see it."""
+    what, who = "resource" if is_resource else "limit", task_id or "a task of another queue"
+    why = f"the free capacity of {what} {name!a} is reserved for {who}, which is next in line"
+    kind = PLACEMENT if is_resource else LIMIT
+    return Blocker(kind, name, RESERVED, why, f"{who} has taken it")
 
 
 def no_workers(queue: str) -> str:

@@ -64,10 +64,12 @@ from coord.core.scheduling.limits.origins import (
     setting_in,
 )
 from coord.core.scheduling.limits.rates import Rate
+from coord.core.scheduling.limits.turns import expire_turn, rebuild_turns
 from coord.core.scheduling.needs import MAX_AMOUNT, MAX_COUNT, check_amounts
 from coord.core.scheduling.overrides import SET_KEY_BUDGET, check_overrides_kept, drop_overrides
 from coord.core.scheduling.state import (
     KEY_TIMER,
+    LIMIT_TURN_TIMER,
     WORKER,
     SchedulingEvent,
     SchedulingTables,
@@ -629,6 +631,7 @@ def _rebuild(ctx: Context, tables: SchedulingTables) -> None:
     for name in tables.limits:
         index_limit(tables, name)
     rebuild_keys(ctx, tables)
+    rebuild_turns(ctx, tables)
 
 
 def _make_tables(bounds: Limits, parts: Mapping[str, Any]) -> SchedulingTables:
@@ -646,7 +649,7 @@ SCHEDULING: Final = Domain(
     sentences=SENTENCES,
     check=check,
     size=tables_size,
-    due={KEY_TIMER: look},
+    due={KEY_TIMER: look, LIMIT_TURN_TIMER: expire_turn},
     holdings={WORKER: Holding(_remove_worker, by_key=False)},
     level_raised=level_raised,
 )

@@ -83,6 +83,12 @@ def _may_begin(
     return limits_room(tables, queue[0], demands, at, together=True) >= _size(one)
 
 
+def size_if_startable(tables: SchedulingTables, queue: Name, one: SchedulingClass) -> int:
+    """Return the size of a gang if its keys have room for it and its workers are enough, else 0."""
+    size = _size(one)
+    return size if _narrow_gate(tables, one) is None and _fits(tables, queue, one, size) else 0
+
+
 def _size(one: SchedulingClass) -> int:
     return sum([len(lane.ranks) for lane in one.lanes.values()])
 

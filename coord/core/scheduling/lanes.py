@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.scheduling.affinity import Pins
 from coord.core.scheduling.needs import UNBOUNDED, Demands
@@ -83,12 +84,13 @@ class Key:
     """A key that tasks wait for or, if it is a concurrency key, run with. `home`: where it stands
     under its name, for as long."""
 
-    __slots__ = ("gates", "home", "name", "running")
+    __slots__ = ("gates", "home", "lanes", "name", "running")
 
     def __init__(self, home: dict[Any, Key], name: Any) -> None:
         self.home = home
         self.name = name
         self.gates: dict[int, Gate] = {}  # by amount
+        self.lanes: dict[Lane, None] = {}  # that need a key of a limit, in the first views
         self.running = 0
 
     def tell_gates(self) -> None:
@@ -253,7 +255,9 @@ class LaneOrder:
     """The order of all lanes of one queue. `_shared_by`: the sections in which a tenant has open
     lanes, also those of other views of the queue."""
 
-    __slots__ = ("_shared_by", "tenants")
+    __slots__ = ("_shared_by", "queue", "tenants")
+
+    queue: Name  # set once a task needs a limit or a resource, and only in the first view
 
     def __init__(self) -> None:
         self.tenants: Tenants | None = None  # once somebody uses a fairness key or a weight
@@ -262,6 +266,14 @@ class LaneOrder:
     def place(self, lane: Lane) -> None:
         """Put a lane where it belongs now."""
         raise NotImplementedError
+
+    def next_in(self, one: SchedulingClass) -> Place | None:
+        """Return the place of the next task of a class."""
+        raise NotImplementedError
+
+    def place_of(self, tenant: str, rank: int) -> Place:
+        """Return the place of a ready task."""
+        return (rank >> MAJOR_SHIFT, self._passed(tenant), rank)
 
     def replace_tenant(self, tenant: str) -> None:
         """Put the lanes of a tenant where they belong: its account has changed."""
@@ -320,6 +332,7 @@ class LaneOrder:
     def _give_up_gates(self, lane: Lane) -> None:
         """Have a lane that goes need no gates any more."""
         for gate in lane.gates:
+            gate.key.lanes.pop(lane, None)
             gate.leave()
             if gate.crowded and gate.lanes == _FEW:
                 self._note_crowd(gate, crowded=False)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from heapq import heapify, heappop, heapreplace
 from typing import Final
 
@@ -29,7 +30,9 @@ class Picker:
     """See the module. A task that was named must be gone from the backlog before the next one is
     asked for.
 
-    `is_held`: the worker keeps its slots free for a gang, and takes nothing that comes after it."""
+    `is_held`: the worker keeps its slots free for a gang, and takes nothing that comes after it.
+
+    `unreserved` is like `Backlog.next_in`, but skips tasks for which reservations leave no room."""
 
     __slots__ = (
         "_at",
@@ -42,6 +45,7 @@ class Picker:
         "_session_id",
         "_tables",
         "_takes_plain",
+        "_unreserved",
     )
 
     def __init__(
@@ -51,6 +55,7 @@ class Picker:
         queue: Name,
         backlog: Backlog,
         session_id: int,
+        unreserved: Callable[[Backlog, SchedulingClass], Place | None] | None = None,
     ) -> None:
         # Classes by the place of their next task. Ranks are unique, so no two places are equal.
         self._heap: list[tuple[Place, SchedulingClass]] | None = None
@@ -65,6 +70,7 @@ class Picker:
         self._tables = tables
         self._namespace = queue[0]
         self._backlog = backlog
+        self._unreserved = unreserved
         self._session_id = session_id
         self._at = Moment(ctx.now_ms, ctx.wall_ms)
         self._takes_plain = handles_all(tables, session_id)
@@ -121,7 +127,12 @@ class Picker:
             self._looks_left -= 1
             noted, one = heap[0]
             place = self._backlog.next_in(one)
-            if place is None or (one.key[1] is not None and not self._may_take(one)):
+            if place is not None and one.key[1] is not None:
+                if not self._may_take(one):
+                    place = None
+                elif self._unreserved is not None and place <= noted:
+                    place = self._unreserved(self._backlog, one)
+            if place is None:
                 heappop(heap)
             elif place != noted:  # it stands further back than when it was noted
                 heapreplace(heap, (place, one))

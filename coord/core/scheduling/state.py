@@ -29,6 +29,7 @@ from coord.core.scheduling.limits.limits import (
 from coord.core.scheduling.mentions import Mentions
 from coord.core.scheduling.needs import ORDERED, Needs
 from coord.core.scheduling.policies import Turns, decode_turns, encode_turns
+from coord.core.scheduling.rivals import TURN_BYTES, LimitTurn, RivalIndex, decode_turn, encode_turn
 from coord.core.scheduling.tenants import (
     Account,
     AccountKey,
@@ -43,6 +44,7 @@ from coord.core.sessions.state import SessionTables
 
 WORKER: Final = 4  # a session resource; key: session id
 KEY_TIMER: Final = 6  # ident: key name; in cluster time and, for budget periods, in Unix time
+LIMIT_TURN_TIMER: Final = 810  # ident: the scope of a `LimitTurn`
 
 
 class SchedulingEvent(Enum):
@@ -68,11 +70,13 @@ class SchedulingTables:
         "keys_in_use",
         "limit_keyed",
         "limit_keys",
+        "limit_turns",
         "limits",
         "mentions",
         "overridden",
         "overrides",
         "rekeyings",
+        "rivals",
         "sessions",
         "turns",
         "versions",
@@ -96,6 +100,9 @@ class SchedulingTables:
         self.overrides: Table[KeyName, int] = Table(
             "budget_overrides", encode_override, decode_override, place=195
         )
+        self.limit_turns: Table[KeyName, LimitTurn] = Table(
+            "limit_turns", encode_turn, decode_turn, place=197
+        )
         # Changes of limits with keys that go on in the next entries.
         self.rekeyings: Table[Name, Rekeying] = Table(
             "rekeyings", encode_rekeying, decode_rekeying, place=210
@@ -103,6 +110,7 @@ class SchedulingTables:
         self.versions = Versions()  # `coord.core.deployments` lists its table
         # ---- derived
         self.mentions = Mentions()
+        self.rivals = RivalIndex()
         self.keyed: dict[Name, None] = {}  # limits that have keys, or had them until now
         self.keys: dict[KeyName, Key] = {}  # those that ready tasks need
         self.overridden: dict[Name, int] = {}  # the number of overrides of a limit; never 0
@@ -124,6 +132,7 @@ class SchedulingTables:
             self.turns,
             self.limit_keys,
             self.overrides,
+            self.limit_turns,
             self.rekeyings,
         ]
 
@@ -191,6 +200,7 @@ def tables_size(tables: SchedulingTables) -> int:
         + len(tables.floors) * FLOOR_BYTES
         + len(tables.limit_keys) * KEY_BYTES
         + len(tables.overrides) * _OVERRIDE_BYTES
+        + len(tables.limit_turns) * TURN_BYTES
         + len(tables.keys) * WAITING_KEY_BYTES
     )
 

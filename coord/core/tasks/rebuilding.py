@@ -92,6 +92,7 @@ def _load_orders(tables: TaskTables) -> None:
         tables.queues[name].reorder = rest
     for queue in tables.queues.values():
         queue.ready.charged_by = queue.fairness_charge
+        queue.ready.compete(queue.name, tables.scheduling.rivals)
         ranks.prepare(queue)
 
 

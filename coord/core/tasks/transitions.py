@@ -342,6 +342,7 @@ def _prepare_needs(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -
     assert needs is not None
     if ctx.level >= EMPTY_LANE_LEVEL:
         queue.ready.drop_empty_lane()
+    queue.ready.compete(queue.name, tables.scheduling.rivals)
     if needs.fairness_key:
         tenants_of(tables.scheduling, queue.name, queue.ready)
     if needs.affinity_key and not needs.affinity_over:

@@ -61,6 +61,9 @@ class Survey(NamedTuple):
 class Supply(Protocol):
     """The ready tasks in the applied state."""
 
+    withheld: int
+    """Grows whenever an answer leaves out tasks because their capacity is reserved for others."""
+
     def survey(self, queue: Name) -> Survey:
         """Return what the queue has to hand out."""
         ...
@@ -143,6 +146,7 @@ cannot be proposed now."""
 _NOTHING: Final = Claimed(())
 _MATCH_AGAIN_S: Final = 0.05  # after a match that gave nobody anything; twice that after the next
 _MAX_DOUBLINGS: Final = 7
+_RESERVED_AGAIN_S: Final = 0.5  # no event reports that a reserver has left, or lost its worker
 
 
 class _Line(Generic[OutcomeT]):
@@ -357,6 +361,7 @@ class ClaimQueue(Generic[OutcomeT]):
     def _look_at(self, queue: Name, line: _Line[OutcomeT]) -> None:
         if queue in self._matching:
             return
+        withheld = self._supply.withheld
         survey = self._supply.survey(queue)
         if line.holds and not survey.gangs:
             self._end_hold(queue, line)
@@ -371,6 +376,9 @@ class ClaimQueue(Generic[OutcomeT]):
         if kinds and not survey.chooses:
             self._let_some_through(queue, survey, line, kinds)
         if line.claims:
+            if self._supply.withheld != withheld:
+                line.barren.clear()
+                self._look_later(queue, line, _RESERVED_AGAIN_S)
             for limit in survey.held_by:
                 self._held_by.setdefault(limit, {})[queue] = None
                 line.held_by.add(limit)

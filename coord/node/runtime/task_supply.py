@@ -9,7 +9,7 @@ one gets, and waits again."""
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Callable, Set
 from typing import Any, Final, cast
 
 from coord.core.base.names import Name
@@ -30,9 +30,9 @@ from coord.core.scheduling.needs import Demands
 from coord.core.scheduling.policies import FIRST_COME
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
-from coord.core.tasks.commands.claim import assigns_tasks
 from coord.core.tasks.commands.match import largest_of
 from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.reserving import Reservations, assigns_tasks
 from coord.node.runtime.claim_queue import Gang, Kind, Survey
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.state_machine import ReplicatedStateMachine
@@ -52,6 +52,10 @@ class TaskSupply:
         self._clock = clock
         self._gangs: dict[Name, SchedulingClass] = {}  # which hold slots back
         state_machine.on_restored(self._gangs.clear)
+        self.withheld = 0
+        # The reservations that were last met: by session, queue and revision, since the survey.
+        self._met: dict[tuple[int, Name, int], Reservations] = {}
+        state_machine.on_restored(self._met.clear)
 
     def survey(self, queue: Name) -> Survey:
         """See `Supply.survey`."""
@@ -59,6 +63,8 @@ class TaskSupply:
         known = state.queues.get(queue)
         if self._gangs:
             self._gangs.pop(queue, None)
+        if self._met:
+            self._met.clear()
         if known is None or not len(known.ready):
             return _NOTHING
         if not assigns_tasks(state.ctx, state.task_tables, known):
@@ -67,13 +73,39 @@ class TaskSupply:
         if only is not None:
             return Survey(((only.of.key, len(only.ranks)),), chooses=chooses)
         at = self._now(state)
-        found = _survey(_tables(state), queue[0], known.ready, at)
+        reservations = Reservations(state.ctx, state.task_tables, at)
+        found = _survey(
+            _tables(state),
+            queue[0],
+            known.ready,
+            at,
+            lambda one: self._unreserved(reservations, known.ready, one) is None,
+        )
         if known.ready.gangs:
             gangs = self._find_gangs(state, known, at)
             found = found._replace(gangs=gangs)
             if len(gangs) < len(known.ready.gangs):
                 found = _with_held_gangs(found, queue[0], known.ready)
         return found._replace(chooses=chooses)
+
+    def _unreserved(
+        self, reservations: Reservations, backlog: Backlog, one: SchedulingClass
+    ) -> Place | None:
+        place = reservations.next_in(backlog, one)
+        self.withheld += place is None and backlog.next_in(one) is not None
+        return place
+
+    def _next_for(self, session_id: int, queue: Queue, one: SchedulingClass) -> Place | None:
+        """Return the place of the first task of a class that reservations leave to a worker."""
+        if one.key[1] is None:
+            return queue.ready.next_in(one)
+        state = self._state_machine.state
+        asking = (session_id, queue.name)
+        met = (*asking, state.revision)
+        if met not in self._met:
+            self._met.clear()
+            self._met[met] = Reservations(state.ctx, state.task_tables, self._now(state), asking)
+        return self._unreserved(self._met[met].allow(), queue.ready, one)
 
     def _find_gangs(self, state: State, queue: Queue, at: Moment) -> tuple[Gang, ...]:
         tables, found = _tables(state), []
@@ -100,10 +132,10 @@ class TaskSupply:
             suited = handles_some(tables, session_id, known.ready)
         else:
             one = known.ready.classes.get(cast(ClassKey, kind))
-            if one is None:
+            if one is None or not worker_room(tables, session_id, one):
                 return False
-            place = known.ready.next_in(one)
-            suited = worker_room(tables, session_id, one) > 0
+            place = self._next_for(session_id, known, one)
+            suited = place is not None or one.key[1] is None
         return suited and self._comes_before_gang(session_id, queue, place)
 
     def could_take(self, session_id: int, kind: Kind) -> bool:
@@ -130,9 +162,11 @@ class TaskSupply:
         tables, at, ready = _tables(state), self._now(state), known.ready
         return sum(
             [
-                room_for(tables, queue[0], ready, one, session_id, at)
+                room
                 for one in pinned_classes(ready, session_id)
-                if self._comes_before_gang(session_id, queue, ready.next_in(one))
+                if (room := room_for(tables, queue[0], ready, one, session_id, at))
+                and (place := self._next_for(session_id, known, one))
+                and self._comes_before_gang(session_id, queue, place)
             ]
         )
 
@@ -163,7 +197,13 @@ class TaskSupply:
         return Moment(now_ms, state.wall_ms + now_ms - state.now_ms)
 
 
-def _survey(tables: SchedulingTables, namespace: str, backlog: Backlog, at: Moment) -> Survey:
+def _survey(
+    tables: SchedulingTables,
+    namespace: str,
+    backlog: Backlog,
+    at: Moment,
+    is_reserved: Callable[[SchedulingClass], bool],
+) -> Survey:
     found: list[tuple[Kind, int]] = []
     held: list[Demands] = []
     held_by: dict[Name, None] = {}
@@ -179,6 +219,9 @@ def _survey(tables: SchedulingTables, namespace: str, backlog: Backlog, at: Mome
             continue
         if demands is not None and demands.limits:
             takeable = min(takeable, limits_room(tables, namespace, demands, at))
+            if takeable and is_reserved(one):
+                held_by.update({(namespace, name): None for name, _ in demands.limits})
+                continue
         if takeable:
             if demands is None or not demands.gang:
                 found.append((one.key, takeable))

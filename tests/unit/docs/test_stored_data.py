@@ -38,7 +38,7 @@ EXPIRING = {
     "a timer ends them": """
         sessions locks waiters lock_shares kv_leases tombstones cached_results extensions
         topic_message_ids mailbox_requests cost_totals audit stopping_attempts kept_turns
-        exiting_runs""",
+        exiting_runs limit_turns""",
     "they go with their session": "replies workers type_declarers",
     "they go with their task": """
         journal sealed_journals children inherited_labels retried_parents purged_children

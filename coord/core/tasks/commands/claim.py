@@ -26,6 +26,7 @@ from coord.core.tasks.declared.early import awaits_options
 from coord.core.tasks.pinning import follow_workflow, late_lineage, pin_at_claim
 from coord.core.tasks.queues.ranks import view_for
 from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.reserving import assigns_tasks, picker_for
 from coord.core.tasks.records import Lease, Task, serial_of_rank, task_id_of
 from coord.core.tasks.sparing import spare_if_new
 from coord.core.tasks.tables import TaskTables
@@ -122,7 +123,11 @@ def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | 
             break
         tables.queues.edit(name)
         ready = known.ready if known.plain else view_for(tables, known, session_id)
-        picker = Picker(ctx, tables.scheduling, name, ready, session_id)
+        picker = (
+            picker_for(ctx, tables, name, ready, session_id)
+            if tables.scheduling.rivals
+            else Picker(ctx, tables.scheduling, name, ready, session_id)  # nothing can be reserved
+        )
         while len(claimed) < command.max_tasks and (rank := picker.next_rank()) != NO_RANK:
             task = tables.tasks[serial_of_rank(rank)]
             may_end = task.dies_at_ms or task.options.schedule_to_start_timeout_ms
@@ -145,11 +150,6 @@ def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | 
         if picker.is_held:  # slots that a gang waits for do not go to queues that come later
             break
     return Claimed(tuple(claimed))
-
-
-def assigns_tasks(ctx: Context, tables: TaskTables, queue: Queue) -> bool:
-    """Return whether workers can claim tasks from a queue."""
-    return not (queue.paused or queue.deleting or ctx.on_hold or tables.declared.holds(queue.name))
 
 
 def _divert(ctx: Context, tables: TaskTables, task: Task) -> bool:

@@ -26,6 +26,7 @@ from coord.core.base.levels import (
     MODEL_CALLS_LEVEL,
     MODEL_REQUESTS_LEVEL,
     PLANS_LEVEL,
+    RESERVING_LEVEL,
 )
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
@@ -34,10 +35,10 @@ from coord.core.domain import CommandSpec, Trim
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import Ending
 from coord.core.scheduling.errors import limit_not_found
-from coord.core.scheduling.limits import limits
+from coord.core.scheduling.limits import limits, turns
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import is_beyond, obstacles_of, subject_of
-from coord.core.scheduling.limits.limits import Moment
+from coord.core.scheduling.limits.limits import Moment, Obstacle
 from coord.core.scheduling.needs import MAX_AMOUNT, check_amounts
 from coord.core.scheduling.queries import moment
 from coord.core.scheduling.state import SchedulingTables
@@ -69,8 +70,11 @@ from coord.core.tasks.commands.shared import (
 from coord.core.tasks.errors import beyond_limit, task_not_found
 from coord.core.tasks.events import Change
 from coord.core.tasks.lifecycle.inheriting import note_slot_taken
+from coord.core.tasks.queues.reserving import Reservations
 from coord.core.tasks.records import Lease, LimitUse, Task, serial_of
 from coord.core.tasks.tables import TaskTables
+
+_LOOK_AGAIN_MS: Final = 500  # no event reports a new rival, or every end of a reservation
 
 
 @dataclass(slots=True)
@@ -137,7 +141,11 @@ def _take(ctx: Context, tables: TaskTables, command: TakeLimit) -> Rejected | Li
     if len(uses) >= ctx.limits.max_limit_uses:
         return limit_exceeded("limits_taken_by_one_task", ctx.limits.max_limit_uses)
     at = Moment(ctx.now_ms, ctx.wall_ms)
-    if obstacles_of(tables.scheduling, limit, at, cost, key):
+    scope, user = turns.scope_of(name, key), (task.serial, task.token, command.use)
+    found = obstacles_of(tables.scheduling, limit, at, cost, key)
+    if found or Reservations(ctx, tables, at).against_block(task, scope, cost):
+        if _lacks_only_capacity(found) and turns.is_wanted(tables.scheduling, scope):
+            turns.note_waiting(ctx, tables.scheduling, scope, user, cost)
         if is_newly_exhausted(tables, task, command.name, cost, at):
             tables.events.note(Change.CHARGED, task, cost, command.name)
         return LimitTaken(False, ctx.revision)
@@ -145,8 +153,13 @@ def _take(ctx: Context, tables: TaskTables, command: TakeLimit) -> Rejected | Li
     use = LimitUse(cost, since, is_itemized=command.itemized)
     lease.uses = {**uses, (command.name, command.use): use}
     admission.start_use(ctx, tables.scheduling, name, key, cost, since)
+    turns.note_block(ctx, tables.scheduling, scope, user)
     note_slot_taken(ctx, tables, task, command.name)
     return LimitTaken(True, since)
+
+
+def _lacks_only_capacity(found: list[Obstacle]) -> bool:
+    return all(one.kind in {"limit", "rate"} for one in found)
 
 
 def _has_it(task: Task, command: TakeLimit) -> bool:
@@ -197,11 +210,12 @@ def awaited(state: State, command: TakeLimit, limit: Name) -> Name:
 
 
 def opens_in_ms(
-    state: State, command: TakeLimit, name: Name, now_ms: int, under_way: int
+    state: State, command: TakeLimit, name: Name, now_ms: int, under_way: int, *, waits: bool
 ) -> int | None:
     """Return how long a task must wait before it tries to take a limit, or None if that does not
     depend on time. The result is also 0 if the limit would be refused or is already taken.
-    `under_way` is the amount that other requests are about to take."""
+    `under_way` is the amount that other requests are about to take. A request that `waits` also
+    tries in vain, to get its place among the queued tasks that need the limit."""
     tables: SchedulingTables = state.parts["scheduling"]
     task, limit = state.tasks.get(serial_of(command.task_id)), tables.limits.get(name)
     if task is None or task.token != command.fencing_token or _has_it(task, command):
@@ -219,9 +233,18 @@ def opens_in_ms(
     if is_newly_exhausted(state.task_tables, task, command.name, command.cost, at):
         return 0  # the request takes nothing, but it publishes the event
     found = obstacles_of(tables, limit, at, command.cost, key, under_way)
-    waits = [one.opens_in_ms for one in found]
-    known = [one for one in waits if one is not None]
-    return None if len(known) < len(waits) else max(known, default=0)
+    known = [one.opens_in_ms for one in found if one.opens_in_ms is not None]
+    opens_ms = None if len(known) < len(found) else max(known, default=0)
+    if state.level < RESERVING_LEVEL or not _lacks_only_capacity(found):
+        return opens_ms
+    scope, user = turns.scope_of(name, key), (task.serial, task.token, command.use)
+    reservations = Reservations(state.ctx, state.task_tables, at)
+    if not found and not reservations.against_block(task, scope, command.cost):
+        return 0
+    may_ask = waits and not under_way and not state.ctx.on_hold
+    if may_ask and turns.lacks_place(tables, scope, user, at.now_ms):
+        return 0
+    return min(opens_ms or _LOOK_AGAIN_MS, _LOOK_AGAIN_MS)
 
 
 @dataclass(slots=True)

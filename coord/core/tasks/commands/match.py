@@ -38,7 +38,6 @@ from coord.core.tasks.commands.claim import (
     Claimed,
     ClaimTasks,
     HandedOut,
-    assigns_tasks,
     claim_size,
     end_overdue,
     hand_out,
@@ -49,6 +48,7 @@ from coord.core.tasks.declared.early import awaits_options
 from coord.core.tasks.legacy import claim_digest
 from coord.core.tasks.pinning import follow_workflow, late_lineage
 from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.reserving import assigns_tasks, picker_for
 from coord.core.tasks.records import serial_of_rank
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import is_overdue
@@ -250,7 +250,7 @@ class _Match:
         """Examine the queue again, and return the gangs that may start."""
         ctx, tables, queue = self._ctx, self._tables.scheduling, self._queue
         for seat in self._seats:
-            picker = Picker(ctx, tables, queue.name, queue.ready, seat.session_id)
+            picker = picker_for(ctx, self._tables, queue.name, queue.ready, seat.session_id)
             self._guests[seat.position].picker = picker
         if not queue.ready.gangs or ctx.behind:  # members of a gang may still have to come
             return []

@@ -1,8 +1,9 @@
-"""TakeLimit, which waits: nothing is logged until the limit has room.
+"""TakeLimit, which waits: it is logged once the limit has room.
 
 Calls that wait for one limit, or for one key of it, stand in line, and only the first one looks at
 the limit and goes to the log. So a slot that becomes free leads to one entry, however many calls
-wait for it."""
+wait for it. If ready tasks need the limit too, the first call also logs that it waits, once a
+second, so that they leave the capacity to it."""
 
 from __future__ import annotations
 
@@ -94,9 +95,9 @@ class TakingLimits:
         with self._in_line(name, watch, in_front):
             while awaited(self._backend.state, command, limit) == name:
                 opens_ms = None
-                if self._first(name) is watch:
-                    opens_ms = self._opens_in_ms(command, limit, self._under_way[name])
                 left_s = until - loop.time()
+                if self._first(name) is watch:
+                    opens_ms = self._opens_in_ms(command, limit, name, waits=left_s > 0)
                 if opens_ms == 0:
                     return True
                 if left_s <= 0:
@@ -104,9 +105,11 @@ class TakingLimits:
                 await watch.wait(left_s if opens_ms is None else min(left_s, opens_ms / 1_000))
         return None
 
-    def _opens_in_ms(self, command: TakeLimit, limit: Name, under_way: int) -> int | None:
-        now_ms = self._backend.clock.now_ms()
-        return opens_in_ms(self._backend.state, command, limit, now_ms, under_way)
+    def _opens_in_ms(
+        self, command: TakeLimit, limit: Name, name: Name, *, waits: bool
+    ) -> int | None:
+        now_ms, under_way = self._backend.clock.now_ms(), self._under_way[name]
+        return opens_in_ms(self._backend.state, command, limit, now_ms, under_way, waits=waits)
 
     def _first(self, name: Name) -> Watch | None:
         return next(iter(self._lines.get(name, ())), None)
