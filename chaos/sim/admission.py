@@ -2,7 +2,7 @@
 
 It adds up the leases: no more runs than limits, their keys, workers and concurrency keys allow, and
 the state machine counts as much in use as there is. What an entry lowers may stay in use, but may
-not grow.
+not grow. It also checks that no task takes the slots that a costlier one ahead of it is waiting for.
 """
 
 from __future__ import annotations
@@ -11,15 +11,19 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final
 
+from coord.core.base.levels import RESERVING_LEVEL
 from coord.core.base.names import Name
 from coord.core.scheduling.commands import SetLimit, SetWorker
 from coord.core.scheduling.limits.depths import DEPTH_LABEL, at_depth
+from coord.core.scheduling.needs import Demands, Needs
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import held_limits
-from coord.core.tasks.records import Task
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.records import Task, serial_of_rank
 
 _UNBOUNDED: Final = 1 << 62
+_NEVER_LIFTED_MS: Final = 14 * 60_000  # a reservation holds at least this long
 KEY: Final = "key of a limit"
 Usage = Counter[tuple[str, Any]]
 
@@ -31,6 +35,7 @@ class Admission:
         self._used: Usage = Counter()
         self._allowed: dict[tuple[str, Any], int] = {}
         self._labels: dict[Name, str] = {}  # of limits with keys, unless these are changing
+        self._revision = 0
 
     def check(self, state: State, commands: Iterable[Any]) -> str | None:
         """Return what is wrong after an entry with these commands, or None."""
@@ -50,7 +55,10 @@ class Admission:
             if amount > most:
                 return f"{amount} of {what} are in use, {most} are allowed"
         self._used, self._allowed, self._labels = used + of_keys, allowed, labels
-        return _miscounted(tables, used) or _crowded(state, used)
+        since, self._revision = self._revision, state.revision
+        only_claims = all(isinstance(one, ClaimTasks) for one in commands)
+        overtaken = _overtaken(state, used, since) if only_claims else None
+        return _miscounted(tables, used) or _crowded(state, used) or overtaken
 
 
 def _running(state: State) -> Iterable[Task]:
@@ -138,6 +146,39 @@ def _miscounted(tables: SchedulingTables, used: Usage) -> str | None:
             if taken != used["resource", (session_id, name)]:
                 return f"worker {session_id} counts {taken} {name} taken, which tasks do not have"
     return None
+
+
+def _overtaken(state: State, used: Usage, since: int) -> str | None:
+    """Find a task that the last claim of an entry has started with reserved slots. This covers the
+    plain case: a limit with only slots, and a first in line that differs only in its cost."""
+    task = max(_running(state), key=lambda one: one.token, default=None)
+    if task is None or task.token <= since or state.level < RESERVING_LEVEL:
+        return None
+    queue, costs = state.queues[task.queue], _costs(task)
+    if len(costs) != 1 or not queue.plain:
+        return None
+    ((name, cost),) = costs.items()
+    tables: SchedulingTables = state.parts["scheduling"]
+    limit = tables.limits.get((task.queue[0], name))
+    if limit is None or limit.name in tables.keyed or limit.rate or limit.breaker:
+        return None
+    ready = [state.tasks[serial_of_rank(rank)] for rank in queue.ready]
+    rivals = [task, *[one for one in ready if name in _costs(one)]]
+    first = min(rivals, key=lambda one: (-one.priority, one.serial))
+    wanted, slots = _costs(first)[name], limit.slots or _UNBOUNDED
+    tenants = {one.needs.fairness_key for one in rivals if one.needs is not None}
+    is_plain = first.needs == Needs(Demands(limits=((name, wanted),)), fairness_key=min(tenants))
+    is_recent = first.mod_revision < task.token and state.now_ms - first.since_ms < _NEVER_LIFTED_MS
+    if len(tenants) > 1 or first.type != task.type or not (is_plain and is_recent):
+        return None
+    if cost < wanted <= slots < used["limit", limit.name] + wanted and not limit.budget:
+        return f"{task.task_id} has taken slots of {name} that {first.task_id} is waiting for"
+    return None
+
+
+def _costs(task: Task) -> dict[str, int]:
+    demands = task.needs and task.needs.demands
+    return dict(demands.limits) if demands else {}
 
 
 def _crowded(state: State, used: Usage) -> str | None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from coord.core.base.invariants import invariant
-from coord.core.scheduling.state import WORKER, SchedulingTables, worker_size
+from coord.core.scheduling.rivals import RivalIndex
+from coord.core.scheduling.state import LIMIT_TURN_TIMER, WORKER, SchedulingTables, worker_size
 from coord.core.sessions.state import held_by
 from coord.core.state import State
 
@@ -25,3 +26,23 @@ def check(state: State) -> None:
         invariant(held, "a worker is held by its session", worker)
     size = sum(worker_size(worker) for worker in tables.workers.values())
     invariant(size == tables.workers_size, "bytes of workers", (size, tables.workers_size))
+    for scope, turn in tables.limit_turns.items():
+        armed = state.ctx.timers.deadline_of(LIMIT_TURN_TIMER, scope)
+        invariant(armed == turn.expires_ms, "the timer of a turn", (scope, armed))
+    _check_rivals(state, tables)
+
+
+def _check_rivals(state: State, tables: SchedulingTables) -> None:
+    counted, lanes = RivalIndex(), set()
+    for name, queue in state.queues.items():
+        for (_, demands), one in queue.ready.classes.items():
+            if demands is not None:
+                counted.add(name, one, demands)
+                lanes.update([(key, lane) for lane in one.lanes.values() for key in lane.key[3]])
+    found, wanted = (
+        {at: (one.queues, one.sizes) for at, one in index.items()}
+        for index in (tables.rivals, counted)
+    )
+    invariant(found == wanted, "rivals for limits and resources", (found, wanted))
+    listed = {(name, lane) for name, key in tables.keys.items() for lane in key.lanes}
+    invariant(listed == lanes, "lanes at the keys of limits", len(listed ^ lanes))

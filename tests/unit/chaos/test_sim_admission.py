@@ -15,6 +15,7 @@ from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.queues.reserving import Reservations
 from coord.core.tasks.spec import TaskSpec
 
 NEEDS = Needs(Demands(resources=(("gpu", 1),), limits=(("api", 1),)), "k", 3)
@@ -82,6 +83,18 @@ def test_a_key_of_a_limit_that_is_exceeded(run: Run) -> None:
     assert run.apply(claim) == (
         "2 of ('key of a limit', ('', 'l', 'user', 'a')) are in use, 1 are allowed"
     )
+
+
+@pytest.mark.parametrize("is_broken", [False, True])
+def test_a_task_that_takes_reserved_slots(
+    run: Run, is_broken: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    specs = [TaskSpec("r", b"", needs=Needs(Demands(limits=(("l", n),)))) for n in (1, 2, 1)]
+    claim = ClaimTasks(("r",), 1, 5_000)
+    assert run.apply(SetLimit("l", 2), SubmitTasks(specs), claim) is None
+    if is_broken:
+        monkeypatch.setattr(Reservations, "against", lambda *_: None)
+    assert ("has taken slots of l" in (run.apply(claim) or "")) == is_broken
 
 
 def test_a_worker_that_has_too_much(run: Run) -> None:

@@ -29,6 +29,7 @@ class Store:
         self.held_by: tuple[Name, ...] = ()
         self.opens_in_s: float | None = None
         self.surveys = 0
+        self.withheld = 0
         self.chooses = False
         self.gangs: tuple[Gang, ...] = ()
         self.holding: set[Name] = set()

@@ -38,6 +38,8 @@ class Desk:
     def owners(self, queue: Name) -> frozenset[int]:
         return frozenset()
 
+    withheld = 0
+
     def survey(self, queue: Name) -> Survey:
         return Survey((("", self.ready[queue]),))
 
