@@ -2,7 +2,7 @@
 
 It adds up the leases: no more runs than limits, their keys, workers and concurrency keys allow, and
 the state machine counts as much in use as there is. What an entry lowers may stay in use, but may
-not grow. It also checks that no task takes the slots that a costlier one ahead of it is waiting for.
+not grow. No task may take the slots that a costlier one ahead of it is waiting for.
 """
 
 from __future__ import annotations

@@ -442,9 +442,11 @@ class SlowScheduler:
         self._rest(task.queue)
         self._leases[task.serial] = self._leases.get(task.serial, 0) + 1
         for scope in self._costs(task):
-            others = [one for one in self.ready.values() if one.queue != task.queue]
-            is_shared = any(scope[0] in dict(one.demands.limits) for one in others)
-            if self._turn(scope) or (is_shared and self._wanting(scope)):
+            others = [one for one in self.ready.values() if scope[0] in dict(one.demands.limits)]
+            is_shared = any(one.queue != task.queue for one in others)
+            size = (task.demands.limits, task.demands.resources)
+            differs = any((one.demands.limits, one.demands.resources) != size for one in others)
+            if self._turn(scope) or (is_shared and differs and self._wanting(scope)):
                 turn = self._keep_turn(scope)
                 turn.queue, turn.after_block = task.queue, False
         for name, cost in task.demands.limits:

@@ -175,7 +175,7 @@ def start(
             at = (queue[0], name)
             key = keys.key_of(tables, at, holder.labels, holder.serial)
             _note_start(ctx, tables, at, key, cost, holder.serial)
-            turns.note_task(ctx, tables, turns.scope_of(at, key), queue)
+            turns.note_task(ctx, tables, turns.scope_of(at, key), queue, needs.demands)
 
 
 def start_use(

@@ -1,7 +1,8 @@
 """The turns that queues and `ctx.limit` blocks take at a limit for which they compete.
 
 A *scope* is a key of a limit or, with an empty label, a limit without keys. It has a row only while
-there is competition, and for a minute afterwards."""
+it is wanted by a block and a queue, or by several queues with tasks of different sizes, and for a
+minute afterwards."""
 
 from __future__ import annotations
 
@@ -12,7 +13,8 @@ from coord.core.base.levels import RESERVING_LEVEL
 from coord.core.base.names import Name
 from coord.core.scheduling.limits.keys import subject_of
 from coord.core.scheduling.limits.limits import KeyName
-from coord.core.scheduling.rivals import LimitTurn, WaitingBlock
+from coord.core.scheduling.needs import Demands
+from coord.core.scheduling.rivals import LimitTurn, WaitingBlock, size_of
 from coord.core.scheduling.state import LIMIT_TURN_TIMER, SchedulingEvent, SchedulingTables
 
 _KEPT_MS: Final = 60_000
@@ -39,11 +41,14 @@ def is_wanted(tables: SchedulingTables, scope: KeyName) -> bool:
     return key is not None and bool(key.lanes)
 
 
-def note_task(ctx: Context, tables: SchedulingTables, scope: KeyName, queue: Name) -> None:
+def note_task(
+    ctx: Context, tables: SchedulingTables, scope: KeyName, queue: Name, demands: Demands
+) -> None:
     """Record that a task of a queue has started, and wake those for which it held capacity."""
     rivals = tables.rivals.get(scope[0])
-    others_wait = rivals is not None and len(rivals.queues) > (queue in rivals.queues)
-    if scope in tables.limit_turns or (others_wait and is_wanted(tables, scope)):
+    is_shared = rivals is not None and len(rivals.queues) > (queue in rivals.queues)
+    differs = rivals is not None and len(rivals.sizes) > (size_of(demands) in rivals.sizes)
+    if scope in tables.limit_turns or (is_shared and differs and is_wanted(tables, scope)):
         turn = turn_at(tables, scope)._replace(queue=queue[1], after_block=False)
         _keep(ctx, tables, scope, turn)
 
