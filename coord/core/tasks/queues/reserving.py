@@ -128,7 +128,8 @@ class Reservations:
         self._tables = tables
         self._scheduling = tables.scheduling
         self._at = at
-        self._session_id, self._asked = asking or (0, None)
+        self._session_id = 0 if asking is None else asking[0]
+        self._asked = None if asking is None else asking[1]
         self._steps_left = _MAX_STEPS
         self._lines: dict[KeyName | tuple[Name, str], list[_Line]] = {}  # one for each queue
         self._revision = ctx.revision  # for which the following holds
