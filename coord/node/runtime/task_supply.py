@@ -41,6 +41,9 @@ _NOTHING: Final = Survey(())
 _NOBODY: Final[Set[int]] = frozenset()
 _MANY_TYPES: Final = "many types"
 _MAX_TYPES: Final = 100  # that are looked at one by one
+# While a reserved rate refills, it passes the cost of one class after the other. With more classes
+# than this, the reserved ones set no timer, because each would cause a survey of all.
+_MAX_TIMED: Final = 32
 _LOOK_AT_GANGS_S: Final = 0.5
 
 
@@ -206,12 +209,14 @@ def _survey(
 ) -> Survey:
     found: list[tuple[Kind, int]] = []
     held: list[Demands] = []
+    behind: list[Demands] = []  # held by a limit, and then by a reservation
     held_by: dict[Name, None] = {}
     classes = backlog.classes
     if len(backlog.heads) > _MAX_TYPES:
         classes = backlog.special
         found.append((_MANY_TYPES, len(backlog.heads)))  # at least so many tasks
     for_many = [one for one in classes.values() if one.pins is None] + pinned_classes(backlog, 0)
+    has_many = len(for_many) > _MAX_TIMED
     for one in for_many:
         takeable, demands = backlog.takeable_in(one), one.key[1]
         if not takeable:
@@ -226,12 +231,12 @@ def _survey(
             if demands is None or not demands.gang:
                 found.append((one.key, takeable))
         elif demands is not None:
-            held.append(demands)
+            (behind if has_many and is_reserved(one) else held).append(demands)
     for _, demands in backlog.pins.kinds if backlog.pins else ():
         held_by.update(_with_keys(tables, namespace, demands))
         if demands is not None and not limits_room(tables, namespace, demands, at):
             held.append(demands)
-    held_by.update(dict.fromkeys([(namespace, name) for one in held for name, _ in one.limits]))
+    held_by.update({(namespace, name): None for one in held + behind for name, _ in one.limits})
     waits_ms = [held_until(tables, namespace, one, at) for one in held]
     opens_ms = min([one for one in waits_ms if one is not None], default=None)
     opens_in_s = None if opens_ms is None else opens_ms / 1_000

@@ -54,6 +54,19 @@ def test_a_worker_suits_exactly_what_it_can_take(count: int) -> None:
     assert not any(known.suits(workers["some"], QUEUE, kind) for kind in kinds)
 
 
+def test_many_kinds_behind_a_reservation_are_neither_offered_nor_timed() -> None:
+    world = SchedulingWorld()
+    world.apply(SetLimit("l", has_rate=True, rate=1_000, period_ms=1_000, burst=100))
+    worker = world.worker(slots=2)
+    world.submit(needs(limits={"l": 90}))
+    world.claim(worker)
+    for cost in (100, *range(1, 40)):
+        world.submit(needs(limits={"l": cost}))
+    known = supply(world)
+    assert known.survey(QUEUE) == Survey((), (in_default("l"),), 0.09)
+    assert known.withheld
+
+
 def test_a_gang_waits_for_a_limit_that_has_room_for_a_part_of_it() -> None:
     world = SchedulingWorld()
     world.apply(SetLimit("l", slots=1))
