@@ -170,7 +170,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "paused-queue-hands-out",
-        "coord/core/tasks/commands/claim.py",
+        "coord/core/tasks/queues/reserving.py",
         "not (queue.paused or queue.deleting or",
         "not (",
         _SCENARIOS,

@@ -27,7 +27,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "tasks-assigned-on-hold",
-        "coord/core/tasks/commands/claim.py",
+        "coord/core/tasks/queues/reserving.py",
         " or ctx.on_hold or tables.declared",
         " or tables.declared",
         _SCENARIOS,
