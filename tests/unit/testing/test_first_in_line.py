@@ -78,14 +78,20 @@ async def test_with_resources() -> None:
         assert await Scene(cluster).overtakers("gpu", "gpu", "q") <= 2
 
 
-async def test_a_block_does_not_starve_behind_tasks_of_the_same_cost() -> None:
+@pytest.mark.parametrize(
+    "limit", [{"slots": 1}, {"rate": Rate(2, period_ms=1_000)}], ids=["slots", "rate"]
+)
+async def test_a_block_does_not_starve_behind_tasks_of_the_same_cost(limit: dict[str, Any]) -> None:
     async with LocalCluster() as cluster:
-        await cluster.client.limits.set("l", slots=1)
+        await cluster.client.limits.set("l", **limit)
         scene = Scene(cluster)
-        for _ in range(10):
+        for _ in range(20):
             await scene.submit("task", "q", "task", 1)
-        await (await scene.submit("block", "r", "block", 1)).result()
-        assert scene.started.index("block") <= 2
+        await asyncio.sleep(1.1)
+        before = len(scene.started)
+        for _ in range(3):
+            await (await scene.submit("block", "r", "block", 1)).result()
+        assert scene.started[before:].count("task") <= 4
 
 
 async def test_the_others_continue_when_the_first_in_line_is_cancelled() -> None:
