@@ -49,11 +49,13 @@ from coord.client import (
 from coord.client.tasks.recovery.retrying import retry_child
 from coord.common.released_messages import ABANDONED
 from coord.common.tracing.baggage import with_baggage
+from coord.core.base.limits import LIMITS
 
 R = TypeVar("R")
 _Failure = TaskFailedError | WorkflowFailedError
 
 _MARKED: Final = "f"  # takes the place of a UUID's version in a token that has a `_type_mark`
+_ENTRIES: Final = 5  # in the parent's journal: the four calls and the signal
 _cancellations: Final[set[asyncio.Task[None]]] = set()
 
 
@@ -91,6 +93,7 @@ class ChildCall(Generic[R]):
                 f"{self.kind.name} cannot be a child of {origin.scope.call}, because a step cannot"
                 " suspend: use ctx.call and ctx.start in the handler, outside the step"
             )
+        self._run.journal.children += 1
         await self._create(origin)
         if not self.kind.hedge_after_ms:  # two copies would say everything twice
             chat.mark(self._run, "child", signal=self.kind.signal(self.ids[0]))
@@ -99,7 +102,7 @@ class ChildCall(Generic[R]):
         self._token = await self._observe(drawing := self._drawing(), origin)
         if drawing.generated and self.kind.again is not None:  # a replay has restored them
             self.kind = self.kind.again()
-        self.ids.append(await self._step("start", self._submit))
+        self.ids.append(await self._step("start", self._start))
 
     async def result(self, timeout_ms: int | None, *, keep_concurrency: bool) -> R:
         """Wait for the child, and return its result or raise its failure."""
@@ -277,6 +280,23 @@ class ChildCall(Generic[R]):
     @property
     def _client(self) -> Client:
         return self._run.services.client()
+
+    async def _start(self) -> str:
+        self._check_capacity()
+        return await self._submit()
+
+    def _check_capacity(self) -> None:
+        """Refuse the child if the journal could not record the ends of all children. The calls of a
+        gather are all counted before its first child starts."""
+        journal, limit = self._run.journal, LIMITS.max_journal_entries
+        needed = journal.other_entries + _ENTRIES * journal.children
+        if needed > limit and not self._run.is_spared:
+            raise PermanentError(
+                f"child {self.kind.name!r} was not started, because the task's journal would need"
+                f" {needed:,} entries and holds at most {limit:,}. The task has called"
+                f" {journal.children:,} children, which take {_ENTRIES} entries each. Use a"
+                " workflow's map, divide the calls among several children, or call ctx.restart"
+            )
 
     async def _submit(self, *, copy: bool = False) -> str:
         if self._run.around_child is None:

@@ -35,10 +35,10 @@ class Cleanup(ChildCall[Any]):
             )
         await self._create(origin)
 
-    async def _submit(self, *, copy: bool = False) -> str:
+    async def _start(self) -> str:
         self._run.held.activity.guard_attempt()  # later attempts learn of it from their claims
         self._run.services.leases.reported(self._run.held)
-        return await super()._submit()
+        return await self._submit()
 
     def _parent(self) -> Parent:
         return Parent(*self._run.held.key, cleanup=True)

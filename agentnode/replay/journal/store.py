@@ -20,10 +20,11 @@ from agentnode.base.ports import (
 )
 from agentnode.base.quota import is_cluster_full, pause_for_room
 from agentnode.errors import PermanentError, TaskCancelledError
+from agentnode.replay.journal.call import CHILD
 from agentnode.replay.journal.inputs.recorder import Recorder
 from agentnode.replay.journal.slots import Recorded
 from coord.client.transport.preconditions import PreconditionError, journal_precondition
-from coord.common.journal_keys import split_key
+from coord.common.journal_keys import FETCH, OBSERVED, split_key
 
 _PAGE_ENTRIES: Final = 1_000
 _BATCH_ITEMS: Final = 500
@@ -32,6 +33,9 @@ _AGAIN_S: Final = 0.2
 _TICK_S: Final = 0.001  # the resolution of the entries' times
 _REPORT_LATE_S: Final = 30.0  # how long after losing its lease a worker still reports effects
 _ENDS: Final = (JournalState.EFFECT_DONE, JournalState.EFFECT_NOT_DONE)
+_EXEMPT: Final = (FETCH, *OBSERVED)  # from the limit on entries
+_OF_CHILDREN: Final = (CHILD, "$task:", "$workflow:")
+_CHILD_CHARS: Final = len(CHILD)
 
 _T = TypeVar("_T")
 
@@ -63,6 +67,8 @@ class Journal:
         self.inherited = 0 if left is None else left.journal_length  # entries of earlier runs
         self.length_read = self._position = self.inherited
         self.writes = 0  # how many were asked for
+        self.children = 0  # those that the handler has called so far
+        self.other_entries = 0  # at least so many that count toward the limit are not about them
         self.inputs = Recorder()
 
     def write_through(self, api: JournalApi) -> None:
@@ -80,6 +86,7 @@ class Journal:
             entries += page
         entries = [*entries[:missing], *left.journal]
         self.inputs.inherit(entries)
+        self.other_entries += sum([_counts(one.stored_key) for one in entries])
         return entries
 
     async def new_signals(self) -> list[JournalEntry]:
@@ -149,6 +156,7 @@ class Journal:
                 pass
         if refusal is not None:
             raise _meaning(refusal)
+        self.other_entries += known is None and item.key[:_CHILD_CHARS] != CHILD
         if item.input:
             self.inputs.written(item, known)
         return known
@@ -174,7 +182,10 @@ class Journal:
         async with self._lock:
             self.writes += 1
             entry = await write()
-            return None if entry is None else Recorded(self.next_position(), entry)
+            if entry is None:
+                return None
+            self.other_entries += _counts(entry.stored_key)
+            return Recorded(self.next_position(), entry)
 
     def next_position(self) -> int:
         """Return a position after those of all entries so far."""
@@ -225,6 +236,9 @@ class Journal:
             answers = await insist(self._held, write, late_s=late_s)
         except Exception as error:
             return [error] * len(groups)
+        for item, (known, refusal) in zip(items, answers, strict=True):
+            if known is None and refusal is None and item.state not in _ENDS:
+                self.other_entries += _counts(item.key)
         results: list[Written | Exception] = []
         at = -1
         for group in groups:
@@ -242,6 +256,11 @@ class Journal:
         writer = claim.fencing_token, claim.attempt, "", 0
         entry = JournalEntry(0, item.state, key, item.outcome, len(item.outcome), *writer, "", hint)
         return Written(Recorded(self.next_position(), entry), False)
+
+
+def _counts(key: str) -> bool:
+    """Return whether an entry is one of `Journal.other_entries`."""
+    return not (key.startswith(_OF_CHILDREN) or key.endswith(_EXEMPT))
 
 
 def _is_noted_end(items: Sequence[JournalWrite]) -> bool:
