@@ -75,6 +75,7 @@ class ChildCall(Generic[R]):
         self._calls: Counter[str] = Counter()
         self._hedge_in_ms = kind.hedge_after_ms  # 0: no copy is due
         self._signalled = False  # and the outcome has not been read since
+        self._is_waiting = False  # or the last wait has ended without returning
         self._result: bytes | None = None
         self._failure: Exception | None = None  # for the next `result`
         self._is_refused = False  # the cluster has said in this run that no retry is due
@@ -249,7 +250,7 @@ class ChildCall(Generic[R]):
             hedges = hedge_ms > 0 and (timeout_ms is None or hedge_ms < timeout_ms)
             with contextlib.suppress(WaitTimeoutError):
                 await self._wait(hedge_ms if hedges else timeout_ms, keep_concurrency)
-                self._signalled = True
+                self._signalled, self._is_waiting = True, False
                 return timeout_ms
             if not hedges:
                 if timeout_ms is None:
@@ -263,6 +264,8 @@ class ChildCall(Generic[R]):
             self.ids += [copy] if copy else []
 
     async def _wait(self, timeout_ms: int | None, keep_concurrency: bool) -> None:
+        if self._has_unobserved_signal():
+            return
         options: WaitOptions = {
             "key": self._key("wait"),
             "timeout_ms": timeout_ms,
@@ -274,6 +277,18 @@ class ChildCall(Generic[R]):
             await waiting
         else:
             self._on_loop(waiting)
+
+    def _has_unobserved_signal(self) -> bool:
+        """Return whether the last wait took the signal, but was cancelled before it returned.
+        Another wait would never end. A journal may show that one was made nonetheless."""
+        was_cancelled, self._is_waiting = self._is_waiting, True
+        if not was_cancelled:
+            return False
+        history, count = self._run.history, self._calls["wait"]
+        last, following = (f"child {self.ids[0]} wait {one}" for one in (count, count + 1))
+        ended = history.outcomes.get((Kind.WAIT, last))
+        has_more = (Kind.WAIT, following) in history.outcomes
+        return ended is not None and bool(ended.entry.signal) and not has_more
 
     # ---- what the steps do
 
@@ -334,8 +349,11 @@ class ChildCall(Generic[R]):
     async def _outcome(self) -> bytes | None:
         """Return the result of a copy, and cancel the other. Raise the first failure if all have
         failed, and return None while one can still succeed."""
+        collected = self._run.collector.take(self.ids[0])
         if (inherited := self._run.history.inherited.get(self.ids[0])) is not None:
             return bytes(stored(inherited))
+        if collected is not None and len(self.ids) == 1:
+            return collected
         failures = []
         for child_id in self.ids:
             result, failure, _ = await self.kind.status(self._client, child_id)

@@ -547,6 +547,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.JournalItem.input": "The arguments of a step, or of an effect that begins. If there is no space for them, the entry gets a single zero byte instead, and is returned as `known` when the step or effect ends.",
     "coord.v1.JournalItem.marks": "Up to 1,024 bytes that describe the call, such as whether it was paid for, in the SDK's encoding. They are stored when the entry is created.",
     "coord.v1.JournalItem.repeatable": "When beginning an effect: it is safe to repeat, so it begins again if its outcome is unknown.",
+    "coord.v1.JournalItem.state": "WAITED ends the wait `key` with a child's unread signal, such as \"$task:ID\", which `outcome` names. Unlike Waits.Suspend, this can collect many children in one request.",
     "coord.v1.JournalResult": "One result per request item, in order. If neither `error` nor `known` is set, the item was written and its effect may proceed.",
     "coord.v1.JournalResult.known": "The existing entry with this key, which is kept; use its outcome. For an effect that was only begun, the outcome is unknown.",
     "coord.v1.JournalResult.paused": "The task is paused, so its worker should start no further step: see TaskInfo.paused_by.",

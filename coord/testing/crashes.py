@@ -19,6 +19,7 @@ _WRITTEN: Final = {
     JournalState.EFFECT_BEGUN: "the start of effect",
     JournalState.EFFECT_DONE: "the outcome of effect",
     JournalState.EFFECT_NOT_DONE: "the withdrawal of effect",
+    JournalState.WAITED: "the wait",
 }
 
 

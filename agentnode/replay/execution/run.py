@@ -36,6 +36,7 @@ from agentnode.errors import (
     TaskSuspended,
 )
 from agentnode.replay.execution.branches import Branch, Origin
+from agentnode.replay.execution.collecting import Collector
 from agentnode.replay.execution.commits import Commits
 from agentnode.replay.execution.escaping import Raised
 from agentnode.replay.execution.open_calls import OpenCalls
@@ -143,6 +144,10 @@ class Run:
         if self.in_threads:
             self.held.on_cancel(lambda: waits.end_all(self.held.cancellation))
         return waits
+
+    @cached_property
+    def collector(self) -> Collector:
+        return Collector(self.held, self.services, self.journal, self.history, self.order)
 
     @cached_property
     def has_tries(self) -> bool:

@@ -25,6 +25,7 @@ from agentnode.base.ports import JournalEntry, JournalState, JournalWrite, Waits
 from agentnode.base.services import ContextServices, confirm, exposed
 from agentnode.replay.execution import timeouts
 from agentnode.replay.execution.branches import Branches
+from agentnode.replay.execution.collecting import Collector, Due
 from agentnode.replay.execution.open_calls import OpenCalls
 from agentnode.replay.execution.order import Order
 from agentnode.replay.journal.call import Kind, is_decision
@@ -133,6 +134,9 @@ class Handler(Protocol):
     calls: OpenCalls
     order: Order
     source: str  # changes with the handler's file
+
+    @property
+    def collector(self) -> Collector: ...
 
     async def drained(self) -> None:
         """Return when it has reacted to all outcomes so far."""
@@ -284,6 +288,10 @@ class Waits:
             for wait in self._pending:
                 if name in wait.signals:
                     return wait, spare
+        return next(iter(self._due()), None)
+
+    def _due(self) -> list[tuple[Pending, JournalEntry | None]]:
+        """Return the waits that can end, in the order of their signals and deadlines."""
         now_ms, due = self.now_ms(), []
         for wait in self._not_held():
             signal = self._signal_for(wait)
@@ -291,7 +299,7 @@ class Waits:
                 due.append((self._arrival_ms(signal), signal.number, wait, signal))
             elif wait.deadline_ms is not None and wait.deadline_ms <= now_ms:
                 due.append((wait.deadline_ms, 0, wait, None))  # type: ignore[arg-type]
-        return min(due, key=lambda one: one[:2])[2:] if due else None
+        return [one[2:] for one in sorted(due, key=lambda one: one[:2])]
 
     def _signal_for(self, wait: Pending) -> JournalEntry | None:
         """Return the oldest signal for a wait, unless it arrived after the deadline."""
@@ -311,12 +319,27 @@ class Waits:
         if isinstance(signal, Slot):
             await self._pass_on(wait, signal)
             return
+        if signal is not None and self._handler.collector.accepts(Due(wait.slot.key, signal)):
+            await self._collect()
+            return
         may_be_stale = len(self._pending) > 1 or bool(wait.mailbox)
         if signal is None and may_be_stale and await self._poll():
             return  # the new signal may have come first
         is_late = signal is None and any(self._history.signals.get(one) for one in wait.signals)
         names = _NO_SIGNAL if is_late or not wait.signals else wait.signals
         await self._ask(wait, Suspension(wait.slot.key, names, 0))
+
+    async def _collect(self) -> None:
+        """End the waits for completed children together, up to the first other wait that is due."""
+        collector = self._handler.collector
+        await collector.read([Due(wait.slot.key, signal) for wait, signal in self._due()])
+        await self._flush()
+        async with self._journal.batch():
+            due = [] if self.cancelling else self._due()
+            ends = collector.end_waits([Due(wait.slot.key, signal) for wait, signal in due])
+            for (wait, _), end in zip(due, ends, strict=False):
+                self._end(wait, end)
+            await collector.reactions()
 
     async def _pass_on(self, wait: Pending, spare: Slot) -> None:
         content = json.dumps([spare.key, wait.slot.key]).encode()

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -115,6 +116,22 @@ class Journal:
         if self._sender is None:
             self._sender = self.start(self._send_all())
 
+    def defer(self, items: Sequence[JournalWrite]) -> None:
+        """Put items at the front of the next write, and do not report on them. Whatever rejects
+        them also rejects the entries that follow. Call this inside `batch`."""
+        if items:
+            self._queue.appendleft((items, lambda _: None))
+
+    @contextlib.asynccontextmanager
+    async def batch(self) -> AsyncIterator[None]:
+        """Hold back ordered writes during the block, and then send them together. No write is under
+        way, so `next_position` is that of a deferred item."""
+        await self._let_sender_go_first()
+        async with self._lock:
+            self.writes += 1
+            yield
+            await self._send_next()
+
     async def write(self, *items: JournalWrite) -> Written:
         """Write items now, regardless of the order, and return the result of the last one."""
         self.writes += 1
@@ -174,11 +191,7 @@ class Journal:
         self, write: Callable[[], Awaitable[JournalEntry | None]]
     ) -> Recorded | None:
         """Make another request that may add an entry, between two writes."""
-        # It is counted twice, because it may overtake writes and be overtaken until it is sent.
-        self.writes += 1
-        if self._queue:
-            # Let the sender go first. It may hold the end of an effect that counts on being next.
-            await asyncio.sleep(0)
+        await self._let_sender_go_first()
         async with self._lock:
             self.writes += 1
             entry = await write()
@@ -186,6 +199,13 @@ class Journal:
                 return None
             self.other_entries += _counts(entry.stored_key)
             return Recorded(self.next_position(), entry)
+
+    async def _let_sender_go_first(self) -> None:
+        """The sender may hold the end of an effect that counts on being next. The caller's request
+        is counted twice, because it may overtake writes and be overtaken until it is sent."""
+        self.writes += 1
+        if self._queue:
+            await asyncio.sleep(0)
 
     def next_position(self) -> int:
         """Return a position after those of all entries so far."""
@@ -205,21 +225,26 @@ class Journal:
         try:
             while self._queue:
                 async with self._lock:
-                    batch = self._next_batch()
-                    if self._held.is_cancelled and any(_is_noted_end(one) for one, _ in batch):
-                        # Without a lease the note is refused. Then only the effect's time shows
-                        # that it ended after the other entries, so that time has to be later.
-                        await asyncio.sleep(_TICK_S)
-                    results = await self._send([items for items, _ in batch])
-                    for (_, on_written), result in zip(batch, results, strict=True):
-                        on_written(result)
+                    await self._send_next()
         finally:
             self._sender = None
 
+    async def _send_next(self) -> None:
+        if not (batch := self._next_batch()):
+            return
+        if self._held.is_cancelled and any(_is_noted_end(one) for one, _ in batch):
+            # Without a lease the note is refused. Then only the effect's time shows that it ended
+            # after the other entries, so that time has to be later.
+            await asyncio.sleep(_TICK_S)
+        results = await self._send([items for items, _ in batch])
+        for (_, on_written), result in zip(batch, results, strict=True):
+            on_written(result)
+
     def _next_batch(self) -> list[tuple[Sequence[JournalWrite], OnWritten]]:
         batch: list[tuple[Sequence[JournalWrite], OnWritten]] = []
-        size = 0
-        while self._queue and len(batch) < _BATCH_ITEMS:
+        size = count = 0
+        while self._queue and count < _BATCH_ITEMS:
+            count += len(self._queue[0][0])
             size += sum(
                 len(one.outcome) + len(one.key) + len(one.input) for one in self._queue[0][0]
             )

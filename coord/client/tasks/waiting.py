@@ -20,6 +20,7 @@ from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.transport.shared_waits import WAIT_TASK
 from coord.client.types import Task
 from coord.common import clock
+from coord.common.pointers import is_pointer
 from coord.pb import task_pb2 as pb
 
 WAIT_TASKS = ClientMethod(
@@ -205,6 +206,22 @@ class Ends:
                 more = f" and {len(task_ids) - 1} more" if len(task_ids) > 1 else ""
                 message = f"timed out waiting for tasks to finish: {min(task_ids)}{more}"
                 raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
+
+
+async def completed_results(core: ClientContext, task_ids: Sequence[str]) -> dict[str, bytes]:
+    """Return the results of those tasks that have completed, without waiting. Results that need a
+    download are left out."""
+    request = pb.WaitTasksRequest(task_ids=task_ids, omit_payload=True, accept_pointers=True)
+    try:
+        reply = await core.caller.call(_method(task_ids), request, core.deadline(None), wait_ms=0)
+    except InvalidArgumentError as error:
+        if error.reason != "MESSAGE_TOO_LARGE" or len(task_ids) < 2:
+            raise
+        half = len(task_ids) // 2
+        first = await completed_results(core, task_ids[:half])
+        return first | await completed_results(core, task_ids[half:])
+    tasks = [task_from(one) for one in reply.tasks if one.state == pb.TASK_STATE_COMPLETED]
+    return {one.task_id: one.result for one in tasks if not is_pointer(one.result)}
 
 
 def _method(task_ids: Collection[str]) -> _Method:

@@ -364,6 +364,8 @@ GATING_LEVEL: Final = 15
 """A new definition is refused if a node ignores the decision of an approval that it follows."""
 ORPHANS_LEVEL: Final = 15
 """A child records that its parent awaits it, and pauses while that parent is dead."""
+BATCHED_CHILDREN_LEVEL: Final = 15
+"""A journal write can end the waits for children, and a submit can record its child's token."""
 KEPT_MAILBOXES_LEVEL: Final = 15
 """A mailbox with messages or an agent's state is deleted only by force."""
 FOLLOW_CODE_LEVEL: Final = 15

@@ -7,7 +7,7 @@ outcome is unknown."""
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import field, replace
 from typing import Final
 
 from coord.common.pointers import POINTER_BYTES
@@ -24,6 +24,7 @@ from coord.core.base.bounds import (
 )
 from coord.core.base.context import Caller, Context
 from coord.core.base.levels import (
+    BATCHED_CHILDREN_LEVEL,
     CHARGES_LEVEL,
     INPUTS_LEVEL,
     ITEMIZED_USES_LEVEL,
@@ -71,6 +72,7 @@ from coord.core.journal.state import (
     remove_left_journals,
     set_outcome,
     tables_size,
+    take_signal,
 )
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import (
@@ -84,6 +86,7 @@ from coord.core.tasks.attempts.spending import Charges
 from coord.core.tasks.commands.limits import charges_us, check_report, count_charges
 from coord.core.tasks.commands.shared import HOLDS
 from coord.core.tasks.errors import task_not_found
+from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.lifecycle.hedges import is_hedged
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.tables import TaskTables
@@ -92,8 +95,9 @@ from coord.core.tasks.transitions import arm
 _STEP: Final = int(EntryState.STEP)
 _BEGUN: Final = int(EntryState.BEGUN)
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
+_WAITED: Final = int(EntryState.WAITED)
 ENDS: Final = frozenset({int(EntryState.DONE), _NOT_DONE})
-_BEGINS: Final = frozenset({int(EntryState.STEP), int(EntryState.BEGUN)})
+_BEGINS: Final = frozenset({_STEP, _BEGUN, _WAITED})
 _WRITTEN: Final = (EntryState.STEP, EntryState.BEGUN, EntryState.DONE, EntryState.NOT_DONE)
 _STATES: Final = frozenset(int(state) for state in _WRITTEN)
 _STATE_NAMES: Final = ", ".join(state.name for state in _WRITTEN)
@@ -109,7 +113,8 @@ _HEDGED_EFFECT: Final = (
 @dataclass(slots=True)
 class JournalItem:
     """One entry as its writer wants it. `repeatable`: an effect that is begun does no harm if it
-    happens twice, so one of unknown outcome is begun anew."""
+    happens twice, so one of unknown outcome is begun anew. With the state WAITED, the item ends
+    the wait `key` with the unread signal of a child, whose name is its `outcome`."""
 
     task_id: str
     fencing_token: int
@@ -167,7 +172,23 @@ def _validate_item(item: JournalItem) -> Rejected | None:
 
 
 def _validate_write(command: WriteJournal, level: int) -> Rejected | None:
+    if level >= BATCHED_CHILDREN_LEVEL and _WAITED in [item.state for item in command.items]:
+        return check_items("items", command.items, _validate_item_or_wait)
     return check_items("items", command.items, _validate_item)
+
+
+def _validate_item_or_wait(item: JournalItem) -> Rejected | None:
+    if item.state != _WAITED:
+        return _validate_item(item)
+    if not child_in_signal(_signal_in(item)):
+        return invalid("outcome", "the outcome of a wait must name the signal of a child")
+    return _validate_item(replace(item, state=_STEP))
+
+
+def _signal_in(item: JournalItem) -> str:
+    name = item.outcome
+    is_name = type(name) is bytes and len(name) <= LIMITS.max_journal_key_bytes and name.isascii()
+    return name.decode() if is_name else ""
 
 
 def _write_cost(state: State, namespace: str, command: WriteJournal) -> int:
@@ -219,6 +240,8 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
         return Written(0, False, held.rejected)
     task, lease = held
     journal = tables.journals.get(task.serial) or _EMPTY
+    if item.state == _WAITED:
+        return _end_wait(ctx, tables, task, lease, item)
     is_step = item.state == _STEP
     if item.state == _BEGUN and is_hedged(tables.tasks, task):
         return Written(0, False, invalid("hedged", _HEDGED_EFFECT))
@@ -242,6 +265,23 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
         note_progress(ctx, task, lease)
         arm(ctx, task)
     return Written(number)
+
+
+def _end_wait(
+    ctx: Context, tables: JournalTables, task: Task, lease: Lease, item: JournalItem
+) -> Written:
+    """Write the same entry as `coord.core.waits.commands` does for a signal that has arrived."""
+    journal, name = tables.journals.get(task.serial) or _EMPTY, _signal_in(item)
+    if (known := journal.waits.get(item.key)) is not None:
+        return Written(known, True)
+    if journal.signals is None or name not in journal.signals.unread:
+        return Written(0, False, invalid("outcome", f"the task has no unread signal {name!a}"))
+    if (refused := check_room(ctx, tables, task, item.key, b"")) is not None:
+        return Written(0, False, refused)
+    _, value = take_signal(ctx, tables, task, journal.signals.unread[name][0])
+    task.wait, task.mod_revision = None, ctx.next_revision()
+    writer = task.token, task.attempt, lease.worker, ctx.wall_ms
+    return Written(add_entry(ctx, tables, task, Entry(item.key, _WAITED, value, *writer, name)))
 
 
 def _may_begin_again(entry: Entry, item: JournalItem) -> bool:

@@ -514,6 +514,20 @@ def set_outcome(ctx: Context, tables: JournalTables, task: Task, entry: Entry, n
     grow_journal(tables.tasks, task, size_of(new) - size_of(old))
 
 
+def take_signal(ctx: Context, tables: JournalTables, task: Task, number: int) -> tuple[str, Value]:
+    """Take a signal, and return its name and its value. Its name and its id stay."""
+    signals = tables.journals.edit(task.serial).signals
+    entry = tables.entries.edit((task.serial, number))
+    name, value = entry.signal, entry.outcome
+    entry.state = int(EntryState.TAKEN)
+    set_outcome(ctx, tables, task, entry, b"")
+    assert signals is not None
+    signals.unread[name].popleft()
+    if not signals.unread[name]:
+        del signals.unread[name]
+    return name, value
+
+
 def remove_journal(ctx: Context, tables: JournalTables, task: Task) -> list[Entry]:
     """Empty the journal of a task, and return its entries. They may be added again."""
     for block in tables.tasks.locks.blocks.of(task.serial):

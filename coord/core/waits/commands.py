@@ -53,7 +53,7 @@ from coord.core.journal.state import (
     Signals,
     add_entry,
     check_room,
-    set_outcome,
+    take_signal,
 )
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
@@ -193,7 +193,7 @@ def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Wai
     is_over = _has_timed_out(ctx, task, command.key)
     signal = None if is_over else _first(journal, command.names)
     if signal is not None:
-        name, value = _take(ctx, journals, task, journals.journals.edit(task.serial), signal)
+        name, value = take_signal(ctx, journals, task, signal)
         return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, name, value))
     if is_over or command.timeout_ms == 0:
         return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, "", b""))
@@ -230,21 +230,6 @@ def _first(journal: Journal, names: tuple[str, ...]) -> int | None:
     """Return the number of the oldest unread signal with one of these names."""
     unread = {} if journal.signals is None else journal.signals.unread
     return min([unread[name][0] for name in names if name in unread], default=None)
-
-
-def _take(
-    ctx: Context, tables: JournalTables, task: Task, journal: Journal, number: int
-) -> tuple[str, Value]:
-    """Take a signal, and return its name and its value. Its name and its id stay."""
-    entry = tables.entries.edit((task.serial, number))
-    name, value, signals = entry.signal, entry.outcome, journal.signals
-    entry.state = _TAKEN
-    set_outcome(ctx, tables, task, entry, b"")
-    assert signals is not None
-    signals.unread[name].popleft()
-    if not signals.unread[name]:
-        del signals.unread[name]
-    return name, value
 
 
 def _entry_by(ctx: Context, task: Task, lease: Lease, key: str, signal: str, value: Value) -> Entry:
