@@ -297,6 +297,7 @@ class ChildCall(Generic[R]):
         return self._run.services.client()
 
     async def _start(self) -> str:
+        await self._run.order.join()  # the children of a gather are submitted together
         self._check_capacity()
         return await self._submit()
 

@@ -61,6 +61,8 @@ class Order:
         self._numbers = itertools.count()
         self._first: list[Callable[[], None]] = []
         self._last: list[Turn] = []
+        self._joined: list[Turn] = []
+        self._joined_until = 0.0  # the position after which they continue
         self._quiet = 0
         self._iterations = 0
         self._running = False
@@ -106,6 +108,21 @@ class Order:
             self.resume()
             await turn.wait()
 
+    async def join(self) -> None:
+        """Return once the turns that wait now have been released, together with all callers that
+        have joined meanwhile. Their next requests can then share a batch."""
+        if self.is_open and (self._turns or self._joined):
+            if not self._joined:
+                self._joined_until = max(self._turns)[0]
+            self._joined.append(turn := Turn())
+            self.resume()
+            await turn.wait()
+
+    def _release_joined(self) -> None:
+        for turn in self._joined:
+            turn.finish()
+        self._joined.clear()
+
     def resume(self) -> None:
         """Look at the turns again."""
         if not self._running:
@@ -119,6 +136,7 @@ class Order:
         for _, _, turn in sorted(self._turns):
             turn.finish(None if turn.blocked is None else asyncio.CancelledError())
         self._turns.clear()
+        self._release_joined()
 
     def _iterate(self) -> None:
         self._quiet += 1
@@ -144,6 +162,10 @@ class Order:
             return True
         while self._turns and self._turns[0][2].done:
             heapq.heappop(self._turns)
+        if self._joined and not (self._turns and self._turns[0][0] <= self._joined_until):
+            self._release_joined()
+            self.activity()
+            return True
         if not self._turns:
             while self._last:
                 self._last.pop().finish()
