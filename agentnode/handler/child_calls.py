@@ -6,6 +6,9 @@
 4. A step reads the outcome. If the child runs again, 3 follows again. An operator may have retried
    the child, or this task: then the step has the child retried.
 
+If the handler has one branch, the submit records the token too. A completed task's 3 and 4 share a
+write: see `agentnode.replay.execution.collecting`.
+
 Only the first call needs an identity: the others have keys. Nothing else is awaited, so gathers and
 races over children replay in order. Threads run the same code, with calls that block."""
 
@@ -49,6 +52,7 @@ from coord.client import (
 from coord.client.tasks.recovery.retrying import retry_child
 from coord.common.released_messages import ABANDONED
 from coord.common.tracing.baggage import with_baggage
+from coord.core.base.levels import BATCHED_CHILDREN_LEVEL
 from coord.core.base.limits import LIMITS
 
 R = TypeVar("R")
@@ -71,6 +75,7 @@ class ChildCall(Generic[R]):
         self._run = run
         self._on_loop = on_loop
         self._token = ""
+        self._token_step = ""  # the key under which the submit is to record the token
         self._submitting: list[Awaitable[str]] = []  # requests that outlive a cancelled step
         self._calls: Counter[str] = Counter()
         self._hedge_in_ms = kind.hedge_after_ms  # 0: no copy is due
@@ -100,10 +105,21 @@ class ChildCall(Generic[R]):
             chat.mark(self._run, "child", signal=self.kind.signal(self.ids[0]))
 
     async def _create(self, origin: Origin) -> None:
-        self._token = await self._observe(drawing := self._drawing(), origin)
+        drawing = self._drawing()
+        if self._can_submit_record_token():
+            call = DurableCall(self._run, drawing, origin)
+            self._token, self._token_step = await call.deferred_step(), call.deferred_key
+        else:
+            self._token = await self._observe(drawing, origin)
         if drawing.generated and self.kind.again is not None:  # a replay has restored them
             self.kind = self.kind.again()
         self.ids.append(await self._step("start", self._start))
+
+    def _can_submit_record_token(self) -> bool:
+        run = self._run
+        is_supported = run.held.claim.feature_level >= BATCHED_CHILDREN_LEVEL
+        is_task = isinstance(self.kind, ChildTask) and not self.kind.hedge_after_ms
+        return is_supported and is_task and run.order.is_open and not run.has_legacy_journal
 
     async def result(self, timeout_ms: int | None, *, keep_concurrency: bool) -> R:
         """Wait for the child, and return its result or raise its failure."""
@@ -326,6 +342,7 @@ class ChildCall(Generic[R]):
             hedged=self.kind.hedge_after_ms > 0,
             awaited=self._blocks is not None,
             lock_blocks=self._blocks or (),
+            token_step=self._token_step,
         )
 
     async def _request(self, baggage: str, *, copy: bool) -> str:
@@ -336,7 +353,9 @@ class ChildCall(Generic[R]):
         request = self._run.journal.start(with_baggage(baggage, sending) if baggage else sending)
         request.add_done_callback(lambda done: done.cancelled() or done.exception())
         self._submitting.append(request)
-        return await asyncio.shield(request)
+        child_id = await asyncio.shield(request)
+        self._run.journal.withdraw(self._token_step)
+        return child_id
 
     async def _hedge(self) -> str:
         """Start the second copy and return its id, or "" if the first is not a straggler. A copy of

@@ -41,4 +41,4 @@ class Cleanup(ChildCall[Any]):
         return await self._submit()
 
     def _parent(self) -> Parent:
-        return Parent(*self._run.held.key, cleanup=True)
+        return Parent(*self._run.held.key, cleanup=True, token_step=self._token_step)

@@ -11,7 +11,9 @@ class Parent:
     parent completes or is purged. If they are `called`, the parent receives the signal `$task:ID`
     or `$workflow:ID` when one finishes, and cancelling the parent cancels them. `hedged` children
     cannot begin side effects. A `cleanup` starts only after the parent has ended. The locks of
-    the parent's `lock_blocks`, and those that wait for the parent, wait for `awaited` children."""
+    the parent's `lock_blocks`, and those that wait for the parent, wait for `awaited` children.
+    With `token_step`, a submit of one task also records that task's idempotency key as the outcome
+    of this step of the parent."""
 
     task_id: str
     fencing_token: int
@@ -20,6 +22,7 @@ class Parent:
     cleanup: bool = False
     awaited: bool = False
     lock_blocks: tuple[int, ...] = ()
+    token_step: str = ""
 
 
 @dataclass(frozen=True, slots=True)

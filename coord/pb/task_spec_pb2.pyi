@@ -29,7 +29,7 @@ PAYLOAD_FORM_NAMED: PayloadForm
 PAYLOAD_FORM_NONE: PayloadForm
 
 class Parent(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "called", "hedged", "cleanup", "awaited", "lock_blocks")
+    __slots__ = ("task_id", "fencing_token", "called", "hedged", "cleanup", "awaited", "lock_blocks", "token_step")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CALLED_FIELD_NUMBER: _ClassVar[int]
@@ -37,6 +37,7 @@ class Parent(_message.Message):
     CLEANUP_FIELD_NUMBER: _ClassVar[int]
     AWAITED_FIELD_NUMBER: _ClassVar[int]
     LOCK_BLOCKS_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_STEP_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     called: bool
@@ -44,7 +45,8 @@ class Parent(_message.Message):
     cleanup: bool
     awaited: bool
     lock_blocks: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: _Optional[bool] = ..., hedged: _Optional[bool] = ..., cleanup: _Optional[bool] = ..., awaited: _Optional[bool] = ..., lock_blocks: _Optional[_Iterable[int]] = ...) -> None: ...
+    token_step: str
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: _Optional[bool] = ..., hedged: _Optional[bool] = ..., cleanup: _Optional[bool] = ..., awaited: _Optional[bool] = ..., lock_blocks: _Optional[_Iterable[int]] = ..., token_step: _Optional[str] = ...) -> None: ...
 
 class Child(_message.Message):
     __slots__ = ("id", "is_workflow", "state", "finished", "cleanup")

@@ -1626,6 +1626,13 @@ def all_samples() -> list[tuple[K, Message, Command]]:
     )
     child = TaskSpec("q", b"", clean_up_after_ms=4)
     first += [(K.SUBMIT_TASKS, call, SubmitTasks([child], parent=Parent("t1", 2, **inside)))]
+    call = task_pb2.SubmitRequest(
+        header=HEADER,
+        tasks=[task_pb2.TaskSpec(queue="q", idempotency_key="k")],
+        parent=task_pb2.Parent(task_id="t1", fencing_token=2, token_step="s"),
+    )
+    child, parent = TaskSpec("q", b"", idempotency_key="k"), Parent("t1", 2, token_step="s")
+    first += [(K.SUBMIT_TASKS, call, SubmitTasks([child], parent=parent))]
     return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7 + LATER_FIELDS_8
 
 

@@ -52,6 +52,9 @@ Prepare = Callable[[], Awaitable[object]]
 class DurableCall:
     """One call, from its start until the handler has its outcome."""
 
+    _may_defer = False
+    deferred_key = ""  # of the entry that `deferred_step` has left to its caller
+
     def __init__(self, run: Run, call: Call, origin: Origin) -> None:
         self._run = run
         self._call = call
@@ -81,6 +84,13 @@ class DurableCall:
         """Return the outcome of a step, which is tried as often as the policy allows."""
         self._policy = policy
         return self._observe(self._decode, self._run_step)
+
+    def deferred_step(self) -> Coroutine[Any, Any, Any]:
+        """Do the same, but return before the outcome is stored if the handler has one branch. The
+        entry then leads the next write. Until then, the caller must not act on the outcome, except
+        in a request that records it under `deferred_key`."""
+        self._may_defer = True
+        return self.step()
 
     async def atomic_step(self, commits: Commits, policy: Policy | None) -> Any:
         """Do the same for an atomic step, and report it to `commits`."""
@@ -425,6 +435,11 @@ class DurableCall:
         item = inputs.attach(item, self._input)
         is_plain = not (was_cancelled or changes or self._call.perform or self._call.node)
         if run.branches.alone and run.journal.is_idle and is_plain and self._files is None:
+            if self._may_defer and run.order.is_free and not (item.marks or item.input):
+                run.held.check_signalled()
+                run.journal.defer([item])
+                self.deferred_key, self._outcome = item.key, outcome
+                return value
             # Writing from the handler's own task saves a task and three iterations of the loop.
             # Without this path, the benchmark `agent-run` completes 16 % fewer runs a second.
             try:

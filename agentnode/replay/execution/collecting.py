@@ -74,11 +74,23 @@ class Collector:
         if not children or children[0] in self._results:
             return
         children = [one for one in children if one not in self._results]
-        try:
-            found = await completed_results(self._services.client()._core, children)
-        except CoordError:  # each child's own step reads it again, and reports the error
-            found = {}
+        found = await self._completed(children)
         self._results.update({one: found.get(one) for one in children})
+
+    async def look_ahead(self, key: str, signals: Sequence[str]) -> Due | None:
+        """Return how a wait can end if its child has completed, without reading its signal."""
+        if len(signals) != 1:
+            return None
+        due = Due(key, JournalEntry(0, JournalState.SIGNAL, "", b"", 0, 0, 0, "", 0, signals[0]))
+        if self.accepts(due):
+            self._results.update(await self._completed([due.child]))
+        return due if self._results.get(due.child) is not None else None
+
+    async def _completed(self, children: Sequence[str]) -> dict[str, bytes]:
+        try:
+            return await completed_results(self._services.client()._core, children)
+        except CoordError:  # each child's own step reads it again, and reports the error
+            return {}
 
     def end_waits(self, due: Sequence[Due]) -> list[Recorded]:
         """End the first of these waits, as far as their results have been read, and return their
@@ -87,7 +99,8 @@ class Collector:
         items, ends, history = [], [], self._history
         for key, signal in batch:
             assert signal is not None
-            history.signals[signal.signal].popleft()
+            if unread := history.signals.get(signal.signal):
+                unread.popleft()
             items.append(JournalWrite(JournalState.WAITED, key, signal.signal.encode()))
             entry = signal._replace(number=0, state=JournalState.WAITED, key=key)
             ends.append(Recorded(self._journal.next_position(), entry))

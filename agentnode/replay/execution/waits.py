@@ -331,11 +331,27 @@ class Waits:
 
     async def _collect(self) -> None:
         """End the waits for completed children together, up to the first other wait that is due."""
+        await self._handler.collector.read([Due(one.slot.key, end) for one, end in self._due()])
+        await self._end_collected(self._due)
+
+    async def _collect_only_wait(self) -> bool:
+        """End the only wait if it is for a child that has completed. Return False if the waits are
+        as they were."""
+        wait, *others = self._pending
+        if others or wait.deadline_ms is not None:
+            return False
+        due = await self._handler.collector.look_ahead(wait.slot.key, wait.signals)
+        if due is not None:
+            await self._end_collected(lambda: [(wait, due.signal)] * (wait in self._pending))
+        return due is not None or list(self._pending) != [wait]
+
+    async def _end_collected(
+        self, find_due: Callable[[], Sequence[tuple[Pending, JournalEntry | None]]]
+    ) -> None:
         collector = self._handler.collector
-        await collector.read([Due(wait.slot.key, signal) for wait, signal in self._due()])
         await self._flush()
         async with self._journal.batch():
-            due = [] if self.cancelling else self._due()
+            due = [] if self.cancelling else find_due()
             ends = collector.end_waits([Due(wait.slot.key, signal) for wait, signal in due])
             for (wait, _), end in zip(due, ends, strict=False):
                 self._end(wait, end)
@@ -505,6 +521,8 @@ class Waits:
 
     async def _suspend(self, *, briefly: bool) -> None:
         """A paused task suspends `briefly`, after which the cluster holds it."""
+        if not self._pending or await self._collect_only_wait():
+            return
         waits = list(self._pending)
         # A direct call cannot suspend, so it ends its waits one by one, in the order of deadlines.
         is_shared = (briefly or len(waits) > 1) and self._held.claim.task_id != "local"

@@ -118,9 +118,15 @@ class Journal:
 
     def defer(self, items: Sequence[JournalWrite]) -> None:
         """Put items at the front of the next write, and do not report on them. Whatever rejects
-        them also rejects the entries that follow. Call this inside `batch`."""
+        them also rejects the entries that follow. Call this inside `batch`, or while the journal
+        `is_idle`."""
         if items:
             self._queue.appendleft((items, lambda _: None))
+
+    def withdraw(self, key: str) -> None:
+        """Forget a deferred item that another request has recorded, unless it has been sent."""
+        if self._queue and self._queue[0][0][0].key == key:
+            self._queue.popleft()
 
     @contextlib.asynccontextmanager
     async def batch(self) -> AsyncIterator[None]:
@@ -143,7 +149,7 @@ class Journal:
     @property
     def is_idle(self) -> bool:
         """True if no ordered write is waiting or under way."""
-        return self._sender is None and not self._lock.locked() and not self._kept
+        return not (self._sender or self._queue or self._lock.locked() or self._kept)
 
     async def drained(self) -> None:
         """Return when the submitted writes have been reported."""
@@ -205,6 +211,7 @@ class Journal:
         is counted twice, because it may overtake writes and be overtaken until it is sent."""
         self.writes += 1
         if self._queue:
+            self._sender = self._sender or self.start(self._send_all())  # for deferred items
             await asyncio.sleep(0)
 
     def next_position(self) -> int:

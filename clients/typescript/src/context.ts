@@ -18,6 +18,8 @@ import { EMPTY, checkOptions, digest, duration, fromJson, fromOutcome, toJson, t
 import type { Wait } from "./waits.js";
 
 const MAX_LABEL = 100;
+const MAX_JOURNAL_ENTRIES = 10_000;
+const CHILD_ENTRIES = 5;
 // What would make a label look like a count, a hint or one of the SDK's own keys.
 const RESERVED = /[#%\p{Cc}]|(?<=^(?:child|approve)) /gu;
 
@@ -62,6 +64,7 @@ export class Context {
   readonly fencingToken: bigint;
   readonly #execution: Execution;
   readonly #counts = new Map<string, number>();
+  #children = 0;
   readonly #receivers: Receivers;
 
   /** @internal */
@@ -355,6 +358,7 @@ export class Context {
     const label = cleanup ? `$cleanup.${this.#label("cleanup", name)}` : this.#label("child", name);
     const args = digest([spec.type, String(called), spec.payload]);
     const key = `child ${label.replace(/(#\d+)?$/, `:${args.slice(0, 8)}$1`)}${SEPARATOR};;step;0;1;;;;;`;
+    if (called) this.#children++;
     const perform = () => toJson(randomBytes(16).toString("hex"), label);
     const drawn = await this.#execution.call({
       id: `child "${label}"`.replace(/(#\d+)"$/, '"$1'),
@@ -365,6 +369,14 @@ export class Context {
     });
     const idempotencyKey = fromOutcome(drawn ?? EMPTY) as string;
     return this.#internal(`child ${idempotencyKey} start 1`, async () => {
+      const needed = journal.otherEntries + CHILD_ENTRIES * this.#children;
+      if (called && needed > MAX_JOURNAL_ENTRIES && !this.#execution.claim.isSpared) {
+        throw new PermanentError(
+          `child "${name}" was not started, because the task's journal would need ${needed} entries and holds at ` +
+            `most ${MAX_JOURNAL_ENTRIES}. The task has called ${this.#children} children, which take ` +
+            `${CHILD_ENTRIES} entries each. Divide the calls among several children`,
+        );
+      }
       const payload = await upload(services.sessions, spec.payload, { taskId: this.taskId });
       try {
         const request = {

@@ -21,6 +21,9 @@ export interface Entry extends Pick<pb.JournalEntry, "state" | "key" | "signal" 
   outcome: Buffer;
 }
 
+/** The keys of entries about children, and of those that are exempt from the journal's limit. */
+const UNCOUNTED = /^(child |\$task:)|(observed;(failed;)?|fetch;)$/;
+
 interface Write {
   items: Item[];
   bytes: number;
@@ -33,6 +36,8 @@ export class Journal {
   length = 0;
   /** The signals that no wait has consumed, oldest first. */
   readonly unread: Entry[] = [];
+  /** At least so many entries are not about children, and count toward the journal's limit. */
+  otherEntries = 0;
   isBusy = false;
   readonly #writes: Write[] = [];
   readonly #commands: (() => Promise<void>)[] = [];
@@ -54,6 +59,7 @@ export class Journal {
       journal.length === Number(journalLength) && journal.every((one) => one.outcome.length || !one.outcomeBytes);
     const entries = isWhole ? this.#learn(journal) : await this.read(false);
     for (const entry of entries) entry.outcome = await download(this.sessions.transport, entry.outcome, this.lease);
+    this.otherEntries += entries.filter(({ key }) => !UNCOUNTED.test(key)).length;
     return entries;
   }
 
@@ -78,6 +84,8 @@ export class Journal {
     let bytes = 0;
     for (const item of items) {
       Object.assign(item, this.lease);
+      const isNew = item.state === pb.JournalState.STEP || item.state === pb.JournalState.EFFECT_BEGUN;
+      if (isNew && !UNCOUNTED.test(item.key ?? "")) this.otherEntries++;
       bytes += (item.outcome?.length ?? 0) + 512;
     }
     this.#writes.push({ items, bytes, onDone });

@@ -119,6 +119,14 @@ describe("waits", { concurrency: true }, () => {
     assert.equal(child.mock.callCount(), 21);
     assert.equal(await client.run(id).result(), "detached");
   });
+
+  it("starts no child of a fan-out that the journal cannot hold", async () => {
+    const child = mock.fn();
+    const input = script(child);
+    const calls = result((ctx) => Promise.all(Array.from({ length: 2_001 }, () => ctx.call("one", scripted, input))));
+    await assert.rejects(calls, /child "one" was not started.*10005 entries/);
+    assert.equal(child.mock.callCount(), 0);
+  });
 });
 
 describe("runs", { concurrency: true }, () => {

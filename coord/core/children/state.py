@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any, Final
 
 from coord.common.journal_keys import RESTART_KEY
@@ -11,6 +12,7 @@ from coord.core.base.invariants import invariant
 from coord.core.base.levels import CHILDREN_LEVEL, CONTROLS_LEVEL, ORPHANS_LEVEL, OUTLASTING_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.table import Table
+from coord.core.children.tokens import record_token
 from coord.core.state import State
 from coord.core.tasks.family import Family, JobKind, Link
 from coord.core.tasks.orphans import must_rest
@@ -68,7 +70,9 @@ class ChildTables:
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> ChildTables:
     """Return the tables for the tasks and workflows that were made before."""
-    return ChildTables(parts["workflows"])
+    tables = ChildTables(parts["workflows"])
+    tables.family.record_token = partial(record_token, tables.flows.journals)
+    return tables
 
 
 def tables_size(tables: ChildTables) -> int:

@@ -95,6 +95,7 @@ from coord.core.tasks.transitions import arm
 _STEP: Final = int(EntryState.STEP)
 _BEGUN: Final = int(EntryState.BEGUN)
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
+_TAKEN: Final = int(EntryState.TAKEN)
 _WAITED: Final = int(EntryState.WAITED)
 ENDS: Final = frozenset({int(EntryState.DONE), _NOT_DONE})
 _BEGINS: Final = frozenset({_STEP, _BEGUN, _WAITED})
@@ -114,7 +115,7 @@ _HEDGED_EFFECT: Final = (
 class JournalItem:
     """One entry as its writer wants it. `repeatable`: an effect that is begun does no harm if it
     happens twice, so one of unknown outcome is begun anew. With the state WAITED, the item ends
-    the wait `key` with the unread signal of a child, whose name is its `outcome`."""
+    the wait `key` with the signal of a finished child, whose name is its `outcome`."""
 
     task_id: str
     fencing_token: int
@@ -270,16 +271,21 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
 def _end_wait(
     ctx: Context, tables: JournalTables, task: Task, lease: Lease, item: JournalItem
 ) -> Written:
-    """Write the same entry as `coord.core.waits.commands` does for a signal that has arrived."""
+    """Write the same entry as `coord.core.waits.commands` does for a signal that has arrived. The
+    holder may have read the child's result while the job that sends the signal is still due. Then
+    the wait gets a signal of its own, because a fork before the wait needs one."""
     journal, name = tables.journals.get(task.serial) or _EMPTY, _signal_in(item)
     if (known := journal.waits.get(item.key)) is not None:
         return Written(known, True)
-    if journal.signals is None or name not in journal.signals.unread:
-        return Written(0, False, invalid("outcome", f"the task has no unread signal {name!a}"))
     if (refused := check_room(ctx, tables, task, item.key, b"")) is not None:
         return Written(0, False, refused)
-    _, value = take_signal(ctx, tables, task, journal.signals.unread[name][0])
     task.wait, task.mod_revision = None, ctx.next_revision()
+    value: Value = b""
+    if journal.signals is not None and name in journal.signals.unread:
+        _, value = take_signal(ctx, tables, task, journal.signals.unread[name][0])
+    else:
+        signal = Entry(f"{name}@{ctx.revision}", _TAKEN, value, 0, 0, "", ctx.wall_ms, name)
+        add_entry(ctx, tables, task, signal)
     writer = task.token, task.attempt, lease.worker, ctx.wall_ms
     return Written(add_entry(ctx, tables, task, Entry(item.key, _WAITED, value, *writer, name)))
 

@@ -8,12 +8,14 @@ follows from an end is stored as a job, which `coord.core.children` carries out.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from enum import IntEnum, unique
 from typing import Final
 
 from coord.common.records import NamedTuple, dataclass
 from coord.core.base.context import Context
 from coord.core.base.levels import PURGED_CHILDREN_LEVEL
+from coord.core.base.refusal import Rejected
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
@@ -36,6 +38,12 @@ class Parent(NamedTuple):
     cleanup: bool = False
     awaited: bool = False
     lock_blocks: tuple[int, ...] = ()
+    token_step: str = ""  # see `coord.core.children.tokens`
+
+    @staticmethod
+    def unhashed() -> tuple[str, ...]:
+        """Return the fields that digests leave out, so that those of earlier logs stay valid."""
+        return ("token_step",)
 
 
 @dataclass(slots=True)
@@ -85,7 +93,19 @@ class FamilyJob(NamedTuple):
 class Family:
     """The links, and the jobs that are still to be done."""
 
-    __slots__ = ("_tasks", "children", "controls", "jobs", "links", "purged", "retries", "unlinked")
+    __slots__ = (
+        "_tasks",
+        "children",
+        "controls",
+        "jobs",
+        "links",
+        "purged",
+        "record_token",
+        "retries",
+        "unlinked",
+    )
+
+    record_token: Callable[[Context, Parent, str], Rejected | None]  # set by `coord.core.children`
 
     def __init__(self, tasks: Table[int, Task]) -> None:
         self._tasks = tasks

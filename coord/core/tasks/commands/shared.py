@@ -13,7 +13,12 @@ from typing import Any, Final
 from coord.core.base.access import SOME_NAME, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import MAX_TOKEN, check_range, validate_name
 from coord.core.base.context import Context
-from coord.core.base.levels import CONTROLS_LEVEL, FOLLOW_LEVEL, OUTLASTING_LEVEL
+from coord.core.base.levels import (
+    BATCHED_CHILDREN_LEVEL,
+    CONTROLS_LEVEL,
+    FOLLOW_LEVEL,
+    OUTLASTING_LEVEL,
+)
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.domain import Trim
@@ -95,9 +100,15 @@ def _without_blocks(command: Any) -> None:
         command.parent = command.parent._replace(awaited=False, lock_blocks=())
 
 
+def _without_token_step(command: Any) -> None:
+    if command.parent is not None:
+        command.parent = command.parent._replace(token_step="")
+
+
 PARENT_TRIMS: Final = (
     Trim(CONTROLS_LEVEL, _without_cleanup),
     Trim(OUTLASTING_LEVEL, _without_blocks, optional=True),
+    Trim(BATCHED_CHILDREN_LEVEL, _without_token_step),
 )
 
 

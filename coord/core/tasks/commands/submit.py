@@ -107,11 +107,19 @@ def _validate_submit(command: SubmitTasks, level: int) -> Rejected | None:
         refused = validate_lease(command.parent.task_id, command.parent.fencing_token)
         if command.parent.cleanup and (command.parent.called or command.gang or command.tasks[1:]):
             refused = invalid("parent.cleanup", "a cleanup is one task, without `called` or `gang`")
+        if refused is None and command.parent.token_step:
+            refused = _validate_token_step(command.parent.token_step, command.tasks)
     if refused is None and command.version:
         refused = validate_name("version", command.version)
     if refused is None and len(command.traces) not in {0, 1, len(command.tasks)}:
         refused = invalid("traces", "traces must have one item, or one for each task")
     return refused
+
+
+def _validate_token_step(key: str, tasks: list[TaskSpec]) -> Rejected | None:
+    if len(tasks) != 1 or not tasks[0].idempotency_key:
+        return invalid("parent.token_step", "token_step needs one task, with an idempotency key")
+    return check_utf8_size("parent.token_step", key, LIMITS.max_journal_key_bytes)
 
 
 def _validate_label_count(command: SubmitTasks) -> Rejected | None:
@@ -190,7 +198,12 @@ def _settle_submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> No
 
 
 def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Submitted:
-    """Admit the tasks of a request."""
+    """Admit the tasks of a request. A parent's `token_step` comes first, as if a request of its own
+    had written it, and stays if the tasks are refused."""
+    if (parent := command.parent) is not None and parent.token_step:
+        refused = tables.family.record_token(ctx, parent, command.tasks[0].idempotency_key)
+        if refused is not None:
+            return refused
     origin = None if command.parent is None else origin_of_child(ctx, tables, command.parent)
     if isinstance(origin, Rejected):
         return origin

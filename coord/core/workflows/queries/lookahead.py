@@ -64,10 +64,20 @@ def _starts_immediately(state: State, namespace: str, command: SubmitTasks) -> b
     if len(command.tasks) != 1 or command.gang or command.version:
         return False
     spec = command.tasks[0]
-    if spec.delay_ms or spec.not_before_unix_ms or spec.idempotency_key:
+    if spec.delay_ms or spec.not_before_unix_ms:
+        return False
+    if spec.idempotency_key and not _is_new_child(state, command):
         return False
     queue = state.queues.get((namespace, spec.queue))
     return queue is not None and not (queue.paused or queue.deleting or len(queue.ready))
+
+
+def _is_new_child(state: State, command: SubmitTasks) -> bool:
+    """Return whether a task has a token that was just drawn, and inherits no needs."""
+    if command.parent is None or command.parent.cleanup or not command.parent.token_step:
+        return False
+    parent = state.tasks.get(serial_of(command.parent.task_id))
+    return parent is not None and parent.needs is None
 
 
 def _first_tasks(tables: FlowTables, namespace: str, command: StartWorkflow) -> Iterator[TaskSpec]:

@@ -45,6 +45,5 @@ def parent_in(m: task_pb2.SubmitRequest | StartWorkflowRequest) -> Parent | None
         return None
     one = m.parent
     flags = one.called, one.hedged, one.cleanup, one.awaited
-    return Parent(
-        one.task_id, one.fencing_token, *flags, tuple(one.lock_blocks[: LIMITS.max_task_locks])
-    )
+    blocks = tuple(one.lock_blocks[: LIMITS.max_task_locks])
+    return Parent(one.task_id, one.fencing_token, *flags, blocks, one.token_step)
