@@ -43,7 +43,7 @@ async def fan_out(ctx: Context, count: int) -> int:
 
 @pytest.mark.slow
 async def test_a_gather_that_the_journal_cannot_hold_starts_no_child(cluster):
-    with pytest.raises(TaskFailedError, match="child 'tool' was not started.*10,005 entries"):
+    with pytest.raises(TaskFailedError, match=r"child 'tool' was not started.*10,005 entries"):
         await (await fan_out.submit(2_001)).result()
     assert not (await cluster.client.tasks.search(type="tool")).tasks
 

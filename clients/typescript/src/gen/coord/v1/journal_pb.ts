@@ -172,6 +172,9 @@ export type JournalItem = Message<"coord.v1.JournalItem"> & {
   fencingToken: bigint;
 
   /**
+   * WAITED ends the wait `key` with a finished child's signal, such as "$task:ID", which `outcome`
+   * names. Unlike Waits.Suspend, this can collect many children in one request.
+   *
    * @generated from field: coord.v1.JournalState state = 3;
    */
   state: JournalState;
