@@ -188,8 +188,9 @@ def _validate_item_or_wait(item: JournalItem) -> Rejected | None:
 
 def _signal_in(item: JournalItem) -> str:
     name = item.outcome
-    is_name = type(name) is bytes and len(name) <= LIMITS.max_journal_key_bytes and name.isascii()
-    return name.decode() if is_name else ""
+    if type(name) is not bytes or len(name) > LIMITS.max_journal_key_bytes:
+        return ""
+    return name.decode() if name.isascii() else ""
 
 
 def _write_cost(state: State, namespace: str, command: WriteJournal) -> int:
