@@ -53,11 +53,11 @@ from coord.client.tasks.recovery.retrying import retry_child
 from coord.common.released_messages import ABANDONED
 from coord.common.tracing.baggage import with_baggage
 from coord.core.base.levels import BATCHED_CHILDREN_LEVEL
-from coord.core.base.limits import LIMITS
 
 R = TypeVar("R")
 _Failure = TaskFailedError | WorkflowFailedError
 
+MAX_JOURNAL_ENTRIES: Final = 10_000  # the cluster's limit
 _MARKED: Final = "f"  # takes the place of a UUID's version in a token that has a `_type_mark`
 _ENTRIES: Final = 5  # in the parent's journal: the four calls and the signal
 _cancellations: Final[set[asyncio.Task[None]]] = set()
@@ -320,7 +320,7 @@ class ChildCall(Generic[R]):
     def _check_capacity(self) -> None:
         """Refuse the child if the journal could not record the ends of all children. The calls of a
         gather are all counted before its first child starts."""
-        journal, limit = self._run.journal, LIMITS.max_journal_entries
+        journal, limit = self._run.journal, MAX_JOURNAL_ENTRIES
         needed = journal.other_entries + _ENTRIES * journal.children
         if needed > limit and not self._run.is_spared:
             raise PermanentError(

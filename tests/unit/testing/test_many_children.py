@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from dataclasses import replace
 
 import pytest
 
 from agentnode import Agent, Context, PermanentError
 from agentnode.handler import child_calls
 from coord.client import TaskFailedError, TaskSpec
+from coord.core.base.limits import LIMITS
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.strict import claiming_as_last_release
 
@@ -28,7 +28,11 @@ async def cluster():
 
 @pytest.fixture
 def small_journal(monkeypatch):
-    monkeypatch.setattr(child_calls, "LIMITS", replace(child_calls.LIMITS, max_journal_entries=20))
+    monkeypatch.setattr(child_calls, "MAX_JOURNAL_ENTRIES", 20)
+
+
+def test_workers_know_the_limit_of_the_cluster():
+    assert LIMITS.max_journal_entries == child_calls.MAX_JOURNAL_ENTRIES
 
 
 @agent.task()
