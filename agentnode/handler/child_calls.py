@@ -6,6 +6,9 @@
 4. A step reads the outcome. If the child runs again, 3 follows again. An operator may have retried
    the child, or this task: then the step has the child retried.
 
+If the handler has one branch, the submit records the token too. A completed task's 3 and 4 share a
+write: see `agentnode.replay.execution.collecting`.
+
 Only the first call needs an identity: the others have keys. Nothing else is awaited, so gathers and
 races over children replay in order. Threads run the same code, with calls that block."""
 
@@ -49,11 +52,14 @@ from coord.client import (
 from coord.client.tasks.recovery.retrying import retry_child
 from coord.common.released_messages import ABANDONED
 from coord.common.tracing.baggage import with_baggage
+from coord.core.base.levels import BATCHED_CHILDREN_LEVEL
 
 R = TypeVar("R")
 _Failure = TaskFailedError | WorkflowFailedError
 
+MAX_JOURNAL_ENTRIES: Final = 10_000  # the cluster's limit
 _MARKED: Final = "f"  # takes the place of a UUID's version in a token that has a `_type_mark`
+_ENTRIES: Final = 5  # in the parent's journal: the four calls and the signal
 _cancellations: Final[set[asyncio.Task[None]]] = set()
 
 
@@ -69,10 +75,12 @@ class ChildCall(Generic[R]):
         self._run = run
         self._on_loop = on_loop
         self._token = ""
+        self._token_step = ""  # the key under which the submit is to record the token
         self._submitting: list[Awaitable[str]] = []  # requests that outlive a cancelled step
         self._calls: Counter[str] = Counter()
         self._hedge_in_ms = kind.hedge_after_ms  # 0: no copy is due
         self._signalled = False  # and the outcome has not been read since
+        self._is_waiting = False  # or the last wait has ended without returning
         self._result: bytes | None = None
         self._failure: Exception | None = None  # for the next `result`
         self._is_refused = False  # the cluster has said in this run that no retry is due
@@ -91,15 +99,27 @@ class ChildCall(Generic[R]):
                 f"{self.kind.name} cannot be a child of {origin.scope.call}, because a step cannot"
                 " suspend: use ctx.call and ctx.start in the handler, outside the step"
             )
+        self._run.journal.children += 1
         await self._create(origin)
         if not self.kind.hedge_after_ms:  # two copies would say everything twice
             chat.mark(self._run, "child", signal=self.kind.signal(self.ids[0]))
 
     async def _create(self, origin: Origin) -> None:
-        self._token = await self._observe(drawing := self._drawing(), origin)
+        drawing = self._drawing()
+        if self._can_submit_record_token():
+            call = DurableCall(self._run, drawing, origin)
+            self._token, self._token_step = await call.deferred_step(), call.deferred_key
+        else:
+            self._token = await self._observe(drawing, origin)
         if drawing.generated and self.kind.again is not None:  # a replay has restored them
             self.kind = self.kind.again()
-        self.ids.append(await self._step("start", self._submit))
+        self.ids.append(await self._step("start", self._start))
+
+    def _can_submit_record_token(self) -> bool:
+        run = self._run
+        is_supported = run.held.claim.feature_level >= BATCHED_CHILDREN_LEVEL
+        is_task = isinstance(self.kind, ChildTask) and not self.kind.hedge_after_ms
+        return is_supported and is_task and run.order.is_open and not run.has_legacy_journal
 
     async def result(self, timeout_ms: int | None, *, keep_concurrency: bool) -> R:
         """Wait for the child, and return its result or raise its failure."""
@@ -246,7 +266,7 @@ class ChildCall(Generic[R]):
             hedges = hedge_ms > 0 and (timeout_ms is None or hedge_ms < timeout_ms)
             with contextlib.suppress(WaitTimeoutError):
                 await self._wait(hedge_ms if hedges else timeout_ms, keep_concurrency)
-                self._signalled = True
+                self._signalled, self._is_waiting = True, False
                 return timeout_ms
             if not hedges:
                 if timeout_ms is None:
@@ -260,6 +280,8 @@ class ChildCall(Generic[R]):
             self.ids += [copy] if copy else []
 
     async def _wait(self, timeout_ms: int | None, keep_concurrency: bool) -> None:
+        if self._has_unobserved_signal():
+            return
         options: WaitOptions = {
             "key": self._key("wait"),
             "timeout_ms": timeout_ms,
@@ -272,11 +294,41 @@ class ChildCall(Generic[R]):
         else:
             self._on_loop(waiting)
 
+    def _has_unobserved_signal(self) -> bool:
+        """Return whether the last wait took the signal, but was cancelled before it returned.
+        Another wait would never end. A journal may show that one was made nonetheless."""
+        was_cancelled, self._is_waiting = self._is_waiting, True
+        if not was_cancelled:
+            return False
+        history, count = self._run.history, self._calls["wait"]
+        last, following = (f"child {self.ids[0]} wait {one}" for one in (count, count + 1))
+        ended = history.outcomes.get((Kind.WAIT, last))
+        has_more = (Kind.WAIT, following) in history.outcomes
+        return ended is not None and bool(ended.entry.signal) and not has_more
+
     # ---- what the steps do
 
     @property
     def _client(self) -> Client:
         return self._run.services.client()
+
+    async def _start(self) -> str:
+        await self._run.order.join()  # the children of a gather are submitted together
+        self._check_capacity()
+        return await self._submit()
+
+    def _check_capacity(self) -> None:
+        """Refuse the child if the journal could not record the ends of all children. The calls of a
+        gather are all counted before its first child starts."""
+        journal, limit = self._run.journal, MAX_JOURNAL_ENTRIES
+        needed = journal.other_entries + _ENTRIES * journal.children
+        if needed > limit and not self._run.is_spared:
+            raise PermanentError(
+                f"child {self.kind.name!r} was not started, because the task's journal would need"
+                f" {needed:,} entries and holds at most {limit:,}. The task has called"
+                f" {journal.children:,} children, which take {_ENTRIES} entries each. Use a"
+                " workflow's map, divide the calls among several children, or call ctx.restart"
+            )
 
     async def _submit(self, *, copy: bool = False) -> str:
         if self._run.around_child is None:
@@ -290,6 +342,7 @@ class ChildCall(Generic[R]):
             hedged=self.kind.hedge_after_ms > 0,
             awaited=self._blocks is not None,
             lock_blocks=self._blocks or (),
+            token_step=self._token_step,
         )
 
     async def _request(self, baggage: str, *, copy: bool) -> str:
@@ -300,7 +353,9 @@ class ChildCall(Generic[R]):
         request = self._run.journal.start(with_baggage(baggage, sending) if baggage else sending)
         request.add_done_callback(lambda done: done.cancelled() or done.exception())
         self._submitting.append(request)
-        return await asyncio.shield(request)
+        child_id = await asyncio.shield(request)
+        self._run.journal.withdraw(self._token_step)
+        return child_id
 
     async def _hedge(self) -> str:
         """Start the second copy and return its id, or "" if the first is not a straggler. A copy of
@@ -314,8 +369,11 @@ class ChildCall(Generic[R]):
     async def _outcome(self) -> bytes | None:
         """Return the result of a copy, and cancel the other. Raise the first failure if all have
         failed, and return None while one can still succeed."""
+        collected = self._run.collector.take(self.ids[0])
         if (inherited := self._run.history.inherited.get(self.ids[0])) is not None:
             return bytes(stored(inherited))
+        if collected is not None and len(self.ids) == 1:
+            return collected
         failures = []
         for child_id in self.ids:
             result, failure, _ = await self.kind.status(self._client, child_id)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -20,10 +21,11 @@ from agentnode.base.ports import (
 )
 from agentnode.base.quota import is_cluster_full, pause_for_room
 from agentnode.errors import PermanentError, TaskCancelledError
+from agentnode.replay.journal.call import CHILD
 from agentnode.replay.journal.inputs.recorder import Recorder
 from agentnode.replay.journal.slots import Recorded
 from coord.client.transport.preconditions import PreconditionError, journal_precondition
-from coord.common.journal_keys import split_key
+from coord.common.journal_keys import FETCH, OBSERVED, split_key
 
 _PAGE_ENTRIES: Final = 1_000
 _BATCH_ITEMS: Final = 500
@@ -32,6 +34,9 @@ _AGAIN_S: Final = 0.2
 _TICK_S: Final = 0.001  # the resolution of the entries' times
 _REPORT_LATE_S: Final = 30.0  # how long after losing its lease a worker still reports effects
 _ENDS: Final = (JournalState.EFFECT_DONE, JournalState.EFFECT_NOT_DONE)
+_EXEMPT: Final = (FETCH, *OBSERVED)  # from the limit on entries
+_OF_CHILDREN: Final = (CHILD, "$task:", "$workflow:")
+_CHILD_CHARS: Final = len(CHILD)
 
 _T = TypeVar("_T")
 
@@ -63,6 +68,8 @@ class Journal:
         self.inherited = 0 if left is None else left.journal_length  # entries of earlier runs
         self.length_read = self._position = self.inherited
         self.writes = 0  # how many were asked for
+        self.children = 0  # those that the handler has called so far
+        self.other_entries = 0  # at least so many that count toward the limit are not about them
         self.inputs = Recorder()
 
     def write_through(self, api: JournalApi) -> None:
@@ -80,6 +87,7 @@ class Journal:
             entries += page
         entries = [*entries[:missing], *left.journal]
         self.inputs.inherit(entries)
+        self.other_entries += sum([_counts(one.stored_key) for one in entries])
         return entries
 
     async def new_signals(self) -> list[JournalEntry]:
@@ -108,6 +116,28 @@ class Journal:
         if self._sender is None:
             self._sender = self.start(self._send_all())
 
+    def defer(self, items: Sequence[JournalWrite]) -> None:
+        """Put items at the front of the next write, and do not report on them. Whatever rejects
+        them also rejects the entries that follow. Call this inside `batch`, or while the journal
+        `is_idle`."""
+        if items:
+            self._queue.appendleft((items, lambda _: None))
+
+    def withdraw(self, key: str) -> None:
+        """Forget a deferred item that another request has recorded, unless it has been sent."""
+        if self._queue and self._queue[0][0][0].key == key:
+            self._queue.popleft()
+
+    @contextlib.asynccontextmanager
+    async def batch(self) -> AsyncIterator[None]:
+        """Hold back ordered writes during the block, and then send them together. No write is under
+        way, so `next_position` is that of a deferred item."""
+        await self._let_sender_go_first()
+        async with self._lock:
+            self.writes += 1
+            yield
+            await self._send_next()
+
     async def write(self, *items: JournalWrite) -> Written:
         """Write items now, regardless of the order, and return the result of the last one."""
         self.writes += 1
@@ -119,7 +149,7 @@ class Journal:
     @property
     def is_idle(self) -> bool:
         """True if no ordered write is waiting or under way."""
-        return self._sender is None and not self._lock.locked() and not self._kept
+        return not (self._sender or self._queue or self._lock.locked() or self._kept)
 
     async def drained(self) -> None:
         """Return when the submitted writes have been reported."""
@@ -149,6 +179,7 @@ class Journal:
                 pass
         if refusal is not None:
             raise _meaning(refusal)
+        self.other_entries += known is None and item.key[:_CHILD_CHARS] != CHILD
         if item.input:
             self.inputs.written(item, known)
         return known
@@ -166,15 +197,22 @@ class Journal:
         self, write: Callable[[], Awaitable[JournalEntry | None]]
     ) -> Recorded | None:
         """Make another request that may add an entry, between two writes."""
-        # It is counted twice, because it may overtake writes and be overtaken until it is sent.
-        self.writes += 1
-        if self._queue:
-            # Let the sender go first. It may hold the end of an effect that counts on being next.
-            await asyncio.sleep(0)
+        await self._let_sender_go_first()
         async with self._lock:
             self.writes += 1
             entry = await write()
-            return None if entry is None else Recorded(self.next_position(), entry)
+            if entry is None:
+                return None
+            self.other_entries += _counts(entry.stored_key)
+            return Recorded(self.next_position(), entry)
+
+    async def _let_sender_go_first(self) -> None:
+        """The sender may hold the end of an effect that counts on being next. The caller's request
+        is counted twice, because it may overtake writes and be overtaken until it is sent."""
+        self.writes += 1
+        if self._queue:
+            self._sender = self._sender or self.start(self._send_all())  # for deferred items
+            await asyncio.sleep(0)
 
     @property
     def length(self) -> int:
@@ -199,21 +237,26 @@ class Journal:
         try:
             while self._queue:
                 async with self._lock:
-                    batch = self._next_batch()
-                    if self._held.is_cancelled and any(_is_noted_end(one) for one, _ in batch):
-                        # Without a lease the note is refused. Then only the effect's time shows
-                        # that it ended after the other entries, so that time has to be later.
-                        await asyncio.sleep(_TICK_S)
-                    results = await self._send([items for items, _ in batch])
-                    for (_, on_written), result in zip(batch, results, strict=True):
-                        on_written(result)
+                    await self._send_next()
         finally:
             self._sender = None
 
+    async def _send_next(self) -> None:
+        if not (batch := self._next_batch()):
+            return
+        if self._held.is_cancelled and any(_is_noted_end(one) for one, _ in batch):
+            # Without a lease the note is refused. Then only the effect's time shows that it ended
+            # after the other entries, so that time has to be later.
+            await asyncio.sleep(_TICK_S)
+        results = await self._send([items for items, _ in batch])
+        for (_, on_written), result in zip(batch, results, strict=True):
+            on_written(result)
+
     def _next_batch(self) -> list[tuple[Sequence[JournalWrite], OnWritten]]:
         batch: list[tuple[Sequence[JournalWrite], OnWritten]] = []
-        size = 0
-        while self._queue and len(batch) < _BATCH_ITEMS:
+        size = count = 0
+        while self._queue and count < _BATCH_ITEMS:
+            count += len(self._queue[0][0])
             size += sum(
                 len(one.outcome) + len(one.key) + len(one.input) for one in self._queue[0][0]
             )
@@ -230,6 +273,9 @@ class Journal:
             answers = await insist(self._held, write, late_s=late_s)
         except Exception as error:
             return [error] * len(groups)
+        for item, (known, refusal) in zip(items, answers, strict=True):
+            if known is None and refusal is None and item.state not in _ENDS:
+                self.other_entries += _counts(item.key)
         results: list[Written | Exception] = []
         at = -1
         for group in groups:
@@ -247,6 +293,11 @@ class Journal:
         writer = claim.fencing_token, claim.attempt, "", 0
         entry = JournalEntry(0, item.state, key, item.outcome, len(item.outcome), *writer, "", hint)
         return Written(Recorded(self.next_position(), entry), False)
+
+
+def _counts(key: str) -> bool:
+    """Return whether an entry is one of `Journal.other_entries`."""
+    return not (key.startswith(_OF_CHILDREN) or key.endswith(_EXEMPT))
 
 
 def _is_noted_end(items: Sequence[JournalWrite]) -> bool:

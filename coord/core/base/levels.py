@@ -366,6 +366,8 @@ LIVE_WAITS_LEVEL: Final = 15
 """A worker may keep a task and its handler through a short wait."""
 ORPHANS_LEVEL: Final = 15
 """A child records that its parent awaits it, and pauses while that parent is dead."""
+BATCHED_CHILDREN_LEVEL: Final = 15
+"""A journal write can end the waits for children, and a submit can record its child's token."""
 KEPT_MAILBOXES_LEVEL: Final = 15
 """A mailbox with messages or an agent's state is deleted only by force."""
 NAMESPACE_ROLES_LEVEL: Final = 15
