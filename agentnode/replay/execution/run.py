@@ -50,7 +50,7 @@ from agentnode.replay.execution.session_grants import SessionGrants
 from agentnode.replay.execution.unawaited import ThreadCalls
 from agentnode.replay.execution.waits import Waits, grace_for
 from agentnode.replay.journal import exceptions
-from agentnode.replay.journal.call import Call, Kind
+from agentnode.replay.journal.call import CHILD, Call, Kind
 from agentnode.replay.journal.effects import Effects
 from agentnode.replay.journal.history import Aside
 from agentnode.replay.journal.idempotency import IdempotencyKeys
@@ -516,6 +516,8 @@ class Run:
             return
         if not isinstance(outcome, TaskCancelledError):  # that ends the run, and is no outcome
             seen = outcome if isinstance(outcome, bytes) else exceptions.type_name(outcome)
+            if call.internal and not call.named and call.identity.startswith(CHILD):
+                seen = b"a token"  # hidden from the handler, and not stored until the submit
             name = f"{call.kind} {call.identity!r}"
             self.services.observe(Observation(name, seen, origin.branch, origin.cleanup))
 

@@ -318,6 +318,11 @@ async def test_a_live_run_survives_a_crash_at_every_point():
             await scenario(crashing)
 
 
+@pytest.mark.slow
+async def test_explore_finds_nothing_in_a_run_with_every_kind_of_wait():
+    await explore(mixed())
+
+
 async def test_explore_repeats_a_run_with_live_handlers():
     with pytest.raises(AssertionError) as found:
         await explore(reconnect_by_restart, seed="0 keep_alive")
