@@ -36,6 +36,9 @@ BACKUP_BARRIER = ClientMethod(
 RECORD_BACKUP = ClientMethod(
     _SERVICE + "RecordBackup", pb.RecordBackupRequest, pb.RecordBackupResponse, alone=True
 )
+CONFIRM_MOVE = ClientMethod(
+    _SERVICE + "ConfirmMove", pb.ConfirmMoveRequest, pb.ConfirmMoveResponse
+)
 
 _SILENCE_S: Final = 60.0
 _RETRY_S: Final = 0.2
@@ -55,19 +58,21 @@ class Backups:
         max_stale_ms: Duration | None = 0,
         skip_missing_values: bool = False,
         history: bool = False,
+        unencrypted: bool = False,
         timeout_ms: Duration | None = None,
     ) -> BackupInfo:
         """Write a backup to a directory or an `s3://` URL, encrypted if `key_file` is given. It
         includes every write acknowledged before the call and, with `history`, the run history.
+        If the cluster's scheduled backups are encrypted, pass `key_file` or `unencrypted=True`.
 
         If the cluster has no quorum, the call raises NoLeaderError. With a `max_stale_ms` other
         than 0, it backs up the most current reachable node instead, provided that its state is at
         most that old (None: any age). The manifest gives the age. `timeout_ms` limits the wait for
         a quorum, not the transfer.
 
-        Raises BackupFailedError if the transfer or the destination fails, or if no reachable node
-        has an intact copy of a large value. With `skip_missing_values`, the backup omits such
-        values instead, and the result counts them."""
+        Raises BackupFailedError if both are missing, if the transfer or the destination fails, or
+        if no reachable node has an intact copy of a large value. With `skip_missing_values`, the
+        backup omits such values instead, and the result counts them."""
         from coord.storage.backup.encryption import read_key
         from coord.storage.backup.locations import open_destination
         from coord.storage.backup.saving import save
@@ -80,13 +85,21 @@ class Backups:
                     skip_missing_values=skip_missing_values, history=history
                 )
                 async with aclosing(self._parts(request, to_ms(max_stale_ms), timeout_ms)) as parts:
-                    info = await save(parts, target, key)
+                    info = await save(parts, target, key, unencrypted=unencrypted)
         except BackupError as error:
             raise BackupFailedError(str(error), "BACKUP_FAILED") from error
         manifest = info.manifest
         if manifest.source == QUORUM and not info.missing_values:
             await self._record(manifest, timeout_ms)
         return info
+
+    async def confirm_move(self, *, timeout_ms: Duration | None = None) -> None:
+        """Confirm that the cluster is not a copy, after all its nodes have started on other hosts
+        or in other directories. It then prunes its earlier backups again, and a restore no longer
+        asks which history to use. The caller needs the right to manage `backup`."""
+        await self._core.write(
+            CONFIRM_MOVE, lambda header: pb.ConfirmMoveRequest(header=header), timeout_ms
+        )
 
     async def _parts(
         self, request: pb.CreateBackupRequest, max_stale_ms: int | None, timeout_ms: Duration | None

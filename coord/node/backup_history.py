@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 import structlog
 from google.protobuf.message import Message
@@ -15,9 +15,13 @@ from google.protobuf.message import Message
 from coord.common.records import dataclass
 from coord.core.backups.commands import MAX_BRANCHES
 from coord.core.backups.state import backups_of
+from coord.core.base.levels import BACKUP_POLICY_LEVEL
 from coord.core.cluster.hold import revision_after_restore
+from coord.node.backup_presence import Presence
+from coord.node.backup_sites import digest_of, find_sites
 from coord.node.codec.backups import BackupKind
 from coord.node.codec.commands import decode
+from coord.node.config import ServerConfig
 from coord.node.rpc.services.context import Backend, accepted
 from coord.node.runtime.errors import CallError
 from coord.pb import backup_pb2 as pb
@@ -34,6 +38,10 @@ _IDLE_S: Final = 3_600.0
 # Between two listings. It grows with their length: five minutes for a day of 10-second pieces.
 _WATCH_S: Final = 15.0
 _WATCH_S_PER_FILE: Final = 0.03
+NO_KEY: Final = (
+    "this cluster's backups are encrypted, but {} has no backup_key_file, so it stores none; give "
+    "it the key, or set backup_unencrypted = true to stop encrypting"
+)
 
 log = structlog.get_logger("coord.backup")
 
@@ -44,10 +52,10 @@ class Survey:
 
     Attributes:
         own: The files that lead to this cluster's state.
-        shared: The names of the files in the other histories of the series.
+        shared: The names of the files in the other histories of the series, and of those from
+            before an unconfirmed move.
         taken: The names of all backups of the series, whether readable or not.
         ancestry: For the header of the next backup.
-        was_encrypted: This cluster, or one that it has replaced, has an encrypted backup here.
     """
 
     term: int
@@ -55,19 +63,22 @@ class Survey:
     shared: set[str]
     taken: set[str]
     ancestry: Ancestry
-    was_encrypted: bool
 
 
 class BackupHistory:
     """`needs_backup` is set while the destination does not show that this cluster has continued
-    alongside another one. A restore would then choose the other."""
+    alongside another one. A restore would then choose the other. It is also set until the
+    destination shows that a move was confirmed."""
 
-    def __init__(self, backend: Backend, store: BackupStore) -> None:
+    def __init__(self, config: ServerConfig, backend: Backend, store: BackupStore) -> None:
         self.needs_backup = False
         self.headers: Headers = {}
+        self.presence = Presence(backend, digest_of(store.path("_")))
+        self._config = config
         self._backend = backend
         self._store = store
         self._opened: dict[int, Ancestry] = {}  # by term, only the last one
+        self._moved_at = 0  # as of the last survey
         self._watch_at = 0.0
 
     def ancestry(self, term: int) -> Ancestry | None:
@@ -77,7 +88,9 @@ class BackupHistory:
 
     def reset(self) -> None:
         """Drop what only a leader knows."""
-        self._backend.backups.is_forked = self.needs_backup = False
+        activity = self._backend.backups
+        activity.is_forked = activity.is_moved = self.needs_backup = False
+        self.presence.reset()
         self._watch_at = 0.0
 
     def backup_stored(self) -> None:
@@ -86,8 +99,9 @@ class BackupHistory:
     async def watch(self) -> None:
         """Look for forks if that is due. The backups themselves report the faults of the store."""
         now = asyncio.get_running_loop().time()
-        if now >= self._watch_at and backups_of(self._backend.state).series:
-            self._watch_at = now + _WATCH_S
+        backups = backups_of(self._backend.state)
+        if backups.series and (now >= self._watch_at or backups.policy.moved_at != self._moved_at):
+            self._watch_at, self._moved_at = now + _WATCH_S, backups.policy.moved_at
             try:
                 await self.survey(to_write=False)
             except (BackupError, CallError, ReplicationError) as error:
@@ -96,12 +110,16 @@ class BackupHistory:
                 log.exception("backup.crashed")
 
     async def survey(self, *, to_write: bool = True) -> Survey:
-        """List the destination, and report a fork. With `to_write`, also begin this leader's
-        branch. Raises BackupError, CallError and ReplicationError."""
+        """List the destination, report a fork or a missing file, and update the cluster's policy.
+        With `to_write`, also begin this leader's branch, without which it stores nothing. Raises
+        BackupError, CallError and ReplicationError."""
         backend, term = self._backend, self._backend.leadership.term
+        await self._record_sites(term, ask_anyway=not to_write)
+        expected = self.presence.expected()
         listing = await self._store.run(self._list)
         await _confirm(backend, term)  # so no file in the listing is from a later leader
         await end_previous_branch(backend)
+        self.presence.check(expected, listing)
         series, applied = backups_of(backend.state).series, _applied_index(backend)
         ancestry = self._ancestry_in_state(term, applied)
 
@@ -114,10 +132,28 @@ class BackupHistory:
         )
         others = [one for one in listing.histories if one.series == series and not is_own(one.tip)]
         shared = {file.name for one in others for file in one.files}
+        before_move = {one.name for one in own.files if ancestry.precedes_move(one)}
+        shared |= before_move
         self._report(listing, own, others, shared)
+        self._report_move(bool(before_move))
+        if not ancestry.moved_at:
+            self.needs_backup |= any(
+                one.is_moved and one.series == series and is_own(one.tip)
+                for one in listing.histories
+            )
+        broken = [one for one in (*listing.damaged, *listing.unreadable) if one.endswith(SUFFIX)]
+        taken = {*stored.backups, *[name for name in broken if series_of(name) == series]}
+        replaces = self._replaces(listing, own, is_first=not taken)
+        earlier = [one for one in listing.histories if one.tip_key in (replaces or ())]
+        backend.backups.found_encrypted = any(
+            info.key_id for one in (own, *earlier) for info in one.backups.values()
+        )
+        await self._record_settings()
         files = sum(len(one.files) for one in listing.histories)
         self._watch_at = asyncio.get_running_loop().time() + _WATCH_S + files * _WATCH_S_PER_FILE
         if to_write:
+            if lacks_key(self._config, backend):
+                raise BackupError(NO_KEY.format(backend.node_id))
             if backups_of(backend.state).branches.current != ancestry.branch:
                 is_complete = series not in map(series_of, listing.unreadable)
                 floor = await self._store.in_thread(
@@ -130,12 +166,33 @@ class BackupHistory:
             # The other kind of backup may have begun the branch first.
             ancestry = self._ancestry_in_state(term, applied)
             self._opened = {term: ancestry}
-        broken = [one for one in (*listing.damaged, *listing.unreadable) if one.endswith(SUFFIX)]
-        taken = {*stored.backups, *[name for name in broken if series_of(name) == series]}
-        replaces = self._replaces(listing, own, is_first=not taken)
-        earlier = [one for one in listing.histories if one.tip_key in (replaces or ())]
-        is_keyed = any(info.key_id for one in (own, *earlier) for info in one.backups.values())
-        return Survey(term, own, shared, taken, replace(ancestry, replaces=replaces), is_keyed)
+        return Survey(term, own, shared, taken, replace(ancestry, replaces=replaces))
+
+    async def _record_sites(self, term: int, *, ask_anyway: bool) -> None:
+        backend = self._backend
+        if backend.state.level < BACKUP_POLICY_LEVEL:
+            return
+        recorded = backups_of(backend.state).policy.sites
+        sites, has_moved = await find_sites(backend, ask_anyway=ask_anyway)
+        if sites and sites != dict(recorded):
+            await _confirm(backend, term)
+            moved_at = _applied_index(backend) if has_moved else 0
+            await update_policy(backend, sites=sites, moved_at=moved_at)
+
+    async def _record_settings(self) -> None:
+        """This precedes the first file, so that every backup of the state includes it."""
+        config, backend = self._config, self._backend
+        policy = backups_of(backend.state).policy
+        is_encrypted = config.backup_key_file is not None or lacks_key(config, backend)
+        if (policy.is_scheduled, policy.is_encrypted) != (True, is_encrypted):
+            await update_policy(backend, is_scheduled=True, is_encrypted=is_encrypted)
+
+    def _report_move(self, is_moved: bool) -> None:
+        if is_moved and not self._backend.backups.is_moved:
+            log.warning(
+                "backup.moved", advice="unless this is a copy, run coord backup confirm-move"
+            )
+        self._backend.backups.is_moved = is_moved
 
     def _list(self, place: Destination) -> Listing:
         try:
@@ -148,10 +205,13 @@ class BackupHistory:
 
     def _ancestry_in_state(self, term: int, applied: int) -> Ancestry:
         """Return this leader's ancestry, with a new branch ID if it has none yet."""
-        branches = backups_of(self._backend.state).branches
+        backups = backups_of(self._backend.state)
+        branches = backups.branches
         branch = branches.current if branches.term == term else ""
         ended = dict(branches.ended) or {"": applied}
-        return Ancestry(branch or new_branch(), ended, branches.floor)
+        return Ancestry(
+            branch or new_branch(), ended, branches.floor, moved_at=backups.policy.moved_at
+        )
 
     def _report(
         self, listing: Listing, own: History, others: list[History], shared: set[str]
@@ -191,6 +251,26 @@ class BackupHistory:
         if any(one.backups for one in kin) and not listing.unreadable:
             return record_of([other for other in others if any(one.succeeds(other) for one in kin)])
         return None
+
+
+def needs_key(backend: Backend) -> bool:
+    """Return whether the cluster's backups must be encrypted. Until it has recorded a schedule, as
+    after an upgrade or a restore, the files in the destination count too."""
+    policy = backups_of(backend.state).policy
+    return policy.is_encrypted or (not policy.is_scheduled and backend.backups.found_encrypted)
+
+
+def lacks_key(config: ServerConfig, backend: Backend) -> bool:
+    """Return whether this node must store nothing, because it has no key."""
+    return config.backup_key_file is None and not config.backup_unencrypted and needs_key(backend)
+
+
+async def update_policy(backend: Backend, **fields: Any) -> None:
+    """Commit an UpdateBackupPolicyRequest, if the cluster's level allows it. Raises CallError and
+    ReplicationError."""
+    if backend.state.level >= BACKUP_POLICY_LEVEL:
+        request = pb.UpdateBackupPolicyRequest(**fields)
+        await submit(backend, BackupKind.UPDATE_BACKUP_POLICY, request)
 
 
 async def end_branches(backend: Backend) -> None:

@@ -75,7 +75,7 @@ class LogBackup:
         self, config: ServerConfig, backend: Backend, raft_log: KeepsLog, store: BackupStore
     ) -> None:
         self.needs_backup = False
-        self.history = BackupHistory(backend, store)
+        self.history = BackupHistory(config, backend, store)
         self._config = config
         self._backend = backend
         self._raft_log = raft_log
@@ -258,6 +258,7 @@ class LogBackup:
             lambda place: write_piece(place, piece, manifest, entries, chain.key, ancestry)
         )
         chain.end = piece
+        self.history.presence.piece_stored(chain.term, piece)
         del chain.pending[: len(taken)]
         chain.pending_bytes -= _size(taken)
 

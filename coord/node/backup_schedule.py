@@ -20,7 +20,7 @@ import structlog
 
 from coord.common.durations import backoff
 from coord.core.backups.state import backups_of
-from coord.node.backup_history import BackupHistory, Survey, submit
+from coord.node.backup_history import BackupHistory, Survey, submit, update_policy
 from coord.node.backup_log import LogBackup
 from coord.node.backup_settings import store_of
 from coord.node.codec.backups import BackupKind
@@ -70,7 +70,7 @@ class BackupSchedule:
         self._backup_store = store or store_of(config)
         self._continuous = continuous
         self._history = (
-            continuous.history if continuous else BackupHistory(backend, self._backup_store)
+            continuous.history if continuous else BackupHistory(config, backend, self._backup_store)
         )
         self._pruned_in_branch = ""
         self._hand_overs = 0
@@ -118,11 +118,8 @@ class BackupSchedule:
 
     def _drop_outdated_alarms(self) -> None:
         """Some leader may have completed a backup since they were raised."""
-        done, activity = backups_of(self._backend.state).slot_unix_ms, self._backend.backups
-        if done != self._done_at_failure:
+        if backups_of(self._backend.state).slot_unix_ms != self._done_at_failure:
             self._clear()
-        if done != activity.unencrypted_slot_ms:
-            activity.unencrypted_slot_ms = 0
 
     async def _hand_over_if_clock_is_wrong(self) -> None:
         """A store checks the time of a request, and TLS that of a certificate. Both use the
@@ -188,10 +185,9 @@ class BackupSchedule:
                 f"node {backend.node_id}, or set backup_history = false"
             )
         manifest = await in_thread(lambda: series.read_back(name, key))
-        # The alarm outlasts the encrypted backups, which pruning will delete.
-        lost_encryption = key is None and (
-            backend.backups.unencrypted_slot_ms or survey.was_encrypted
-        )
+        presence = self._history.presence
+        presence.backup_stored(survey.term, name)
+        await update_policy(backend, last_file=name, destination=presence.destination)
         record = pb.RecordBackupRequest(
             revision=manifest.revision,
             created_unix_ms=manifest.created_unix_ms,
@@ -201,7 +197,6 @@ class BackupSchedule:
         await self._advance(series_id, slot)
         self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
         self._stored(slot)
-        backend.backups.unencrypted_slot_ms = slot if lost_encryption else 0
         # A new leader may be a copy. It spares all backups of the original until that has had an
         # interval in which to show the fork.
         keep = config.backup_keep + (survey.ancestry.branch != self._pruned_in_branch)

@@ -384,6 +384,18 @@ class ServerConfig(BaseSettings):
     backup_key_file: Path | None = _setting(
         None, "a file from coord backup keygen", "The key that encrypts scheduled backups."
     )
+    backup_disabled: bool = _setting(
+        False,
+        "true or false",
+        "Turn off the scheduled backups of a cluster that has had them. Otherwise a leader without "
+        "`backup_destination` raises an alarm.",
+    )
+    backup_unencrypted: bool = _setting(
+        False,
+        "true or false",
+        "Stop encrypting the backups of a cluster that has encrypted them. Otherwise a leader "
+        "without `backup_key_file` stores none.",
+    )
 
     @classmethod
     def settings_customise_sources(
@@ -453,6 +465,10 @@ class ServerConfig(BaseSettings):
                 "backup_log_interval_ms: needs backup_destination and a log on disk; set "
                 "backup_destination and data_dir, or set it to 0"
             )
+        if self.backup_disabled and self.backup_destination:
+            raise ValueError("backup_disabled: conflicts with backup_destination; remove one")
+        if self.backup_unencrypted and self.backup_key_file:
+            raise ValueError("backup_unencrypted: conflicts with backup_key_file; remove one")
         self._check_times()
         if self.members:
             self._check_members()

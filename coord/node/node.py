@@ -16,8 +16,10 @@ from coord.core.auth.queries import guarded, is_certificate_revoked
 from coord.core.base.levels import DRAWN_ID_LEVEL, HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.node.backup_history import end_branches
 from coord.node.backup_log import LogBackup
+from coord.node.backup_policy import BackupPolicy
 from coord.node.backup_schedule import BackupSchedule
 from coord.node.backup_settings import check_backup_settings, describe_backup_settings, store_of
+from coord.node.backup_sites import site_of
 from coord.node.cold_upgrade import watch_upgrade
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
@@ -145,6 +147,8 @@ class Node:
         self._watching.append(asyncio.create_task(ending, name="backup-branches"))
         if self.config.backup_destination:
             self._start_backups()
+        policy = BackupPolicy(self.config, self.server.backend, self._backup_store)
+        self._watching.append(asyncio.create_task(policy.run(), name="backup-policy"))
         if self.config.http_listen:
             exporter = make_exporter(self.config, self.server, lambda: not self._why_not_ready())
             self._watching.append(asyncio.create_task(exporter.run(), name="metrics"))
@@ -183,6 +187,8 @@ class Node:
             await replicator.start()
             if isinstance(replicator, PySyncObjReplicator):
                 self._compare_with_peers(replicator)
+            if self.config.backup_destination:
+                server.backend.backups.site = site_of(self.config)
             await server.history.start()
             if isinstance(replicator, PySyncObjReplicator) and self.config.data_dir is not None:
                 reports = DiskReports(server, DiskSpace(self.config.data_dir).free_bytes)

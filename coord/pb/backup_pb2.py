@@ -16,7 +16,7 @@ _sym_db = _symbol_database.Default()
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15\x63oord/v1/backup.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"~\n\x13\x43reateBackupRequest\x12\r\n\x05stale\x18\x01 \x01(\x08\x12\x19\n\x0cmax_stale_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x1b\n\x13skip_missing_values\x18\x03 \x01(\x08\x12\x0f\n\x07history\x18\x04 \x01(\x08\x42\x0f\n\r_max_stale_ms\"\xf6\x01\n\x0e\x42\x61\x63kupManifest\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x04\x12\r\n\x05level\x18\x04 \x01(\r\x12\x15\n\rapplied_index\x18\x05 \x01(\x04\x12\x17\n\x0f\x63reated_unix_ms\x18\x06 \x01(\x04\x12\x15\n\rstate_unix_ms\x18\x07 \x01(\x04\x12\x0e\n\x06source\x18\x08 \x01(\t\x12\x17\n\nmax_age_ms\x18\t \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07version\x18\n \x01(\t\x12\x0e\n\x06voters\x18\x0b \x01(\tB\r\n\x0b_max_age_ms\"*\n\x0b\x42\x61\x63kupValue\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x0e\n\x06stored\x18\x02 \x01(\x0c\"\x90\x01\n\nBackupPart\x12*\n\x08manifest\x18\x01 \x01(\x0b\x32\x18.coord.v1.BackupManifest\x12\x0e\n\x06\x63hunks\x18\x02 \x03(\x0c\x12%\n\x06values\x18\x03 \x03(\x0b\x32\x15.coord.v1.BackupValue\x12\x0f\n\x07history\x18\x05 \x03(\x0c\x12\x0e\n\x06\x64igest\x18\x04 \x01(\t\"\x16\n\x14\x42\x61\x63kupBarrierRequest\"&\n\x15\x42\x61\x63kupBarrierResponse\x12\r\n\x05index\x18\x01 \x01(\x04\"z\n\x13RecordBackupRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x10\n\x08revision\x18\x02 \x01(\x04\x12\x17\n\x0f\x63reated_unix_ms\x18\x03 \x01(\x04\x12\x0f\n\x07node_id\x18\x04 \x01(\t\"@\n\x14RecordBackupResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"m\n\x1c\x41\x64vanceBackupScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0e\n\x06series\x18\x02 \x01(\t\x12\x14\n\x0cslot_unix_ms\x18\x03 \x01(\x04\"\x87\x01\n\x19SwitchBackupBranchRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0e\n\x06\x62ranch\x18\x02 \x01(\t\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x14\n\x0cprevious_end\x18\x04 \x01(\x04\x12\r\n\x05\x66loor\x18\x05 \x01(\x04\x32\xf3\x01\n\x07\x42\x61\x63kups\x12G\n\x0c\x43reateBackup\x12\x1d.coord.v1.CreateBackupRequest\x1a\x14.coord.v1.BackupPart(\x01\x30\x01\x12P\n\rBackupBarrier\x12\x1e.coord.v1.BackupBarrierRequest\x1a\x1f.coord.v1.BackupBarrierResponse\x12M\n\x0cRecordBackup\x12\x1d.coord.v1.RecordBackupRequest\x1a\x1e.coord.v1.RecordBackupResponseB,\n\x08\x63oord.v1B\x06\x42\x61\x63kupZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15\x63oord/v1/backup.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"~\n\x13\x43reateBackupRequest\x12\r\n\x05stale\x18\x01 \x01(\x08\x12\x19\n\x0cmax_stale_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x1b\n\x13skip_missing_values\x18\x03 \x01(\x08\x12\x0f\n\x07history\x18\x04 \x01(\x08\x42\x0f\n\r_max_stale_ms\"\x89\x02\n\x0e\x42\x61\x63kupManifest\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x04\x12\r\n\x05level\x18\x04 \x01(\r\x12\x15\n\rapplied_index\x18\x05 \x01(\x04\x12\x17\n\x0f\x63reated_unix_ms\x18\x06 \x01(\x04\x12\x15\n\rstate_unix_ms\x18\x07 \x01(\x04\x12\x0e\n\x06source\x18\x08 \x01(\t\x12\x17\n\nmax_age_ms\x18\t \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07version\x18\n \x01(\t\x12\x0e\n\x06voters\x18\x0b \x01(\t\x12\x11\n\tneeds_key\x18\x0c \x01(\x08\x42\r\n\x0b_max_age_ms\"*\n\x0b\x42\x61\x63kupValue\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x0e\n\x06stored\x18\x02 \x01(\x0c\"\x90\x01\n\nBackupPart\x12*\n\x08manifest\x18\x01 \x01(\x0b\x32\x18.coord.v1.BackupManifest\x12\x0e\n\x06\x63hunks\x18\x02 \x03(\x0c\x12%\n\x06values\x18\x03 \x03(\x0b\x32\x15.coord.v1.BackupValue\x12\x0f\n\x07history\x18\x05 \x03(\x0c\x12\x0e\n\x06\x64igest\x18\x04 \x01(\t\"\x16\n\x14\x42\x61\x63kupBarrierRequest\"&\n\x15\x42\x61\x63kupBarrierResponse\x12\r\n\x05index\x18\x01 \x01(\x04\"z\n\x13RecordBackupRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x10\n\x08revision\x18\x02 \x01(\x04\x12\x17\n\x0f\x63reated_unix_ms\x18\x03 \x01(\x04\x12\x0f\n\x07node_id\x18\x04 \x01(\t\"@\n\x14RecordBackupResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"=\n\x12\x43onfirmMoveRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\"?\n\x13\x43onfirmMoveResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"\xc3\x02\n\x19UpdateBackupPolicyRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x19\n\x0cis_scheduled\x18\x02 \x01(\x08H\x00\x88\x01\x01\x12\x19\n\x0cis_encrypted\x18\x03 \x01(\x08H\x01\x88\x01\x01\x12\x11\n\tlast_file\x18\x04 \x01(\t\x12\x13\n\x0b\x64\x65stination\x18\x05 \x01(\t\x12=\n\x05sites\x18\x06 \x03(\x0b\x32..coord.v1.UpdateBackupPolicyRequest.SitesEntry\x12\x10\n\x08moved_at\x18\x07 \x01(\x04\x1a,\n\nSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x0f\n\r_is_scheduledB\x0f\n\r_is_encrypted\"m\n\x1c\x41\x64vanceBackupScheduleRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0e\n\x06series\x18\x02 \x01(\t\x12\x14\n\x0cslot_unix_ms\x18\x03 \x01(\x04\"\x87\x01\n\x19SwitchBackupBranchRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0e\n\x06\x62ranch\x18\x02 \x01(\t\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12\x14\n\x0cprevious_end\x18\x04 \x01(\x04\x12\r\n\x05\x66loor\x18\x05 \x01(\x04\x32\xbf\x02\n\x07\x42\x61\x63kups\x12G\n\x0c\x43reateBackup\x12\x1d.coord.v1.CreateBackupRequest\x1a\x14.coord.v1.BackupPart(\x01\x30\x01\x12P\n\rBackupBarrier\x12\x1e.coord.v1.BackupBarrierRequest\x1a\x1f.coord.v1.BackupBarrierResponse\x12M\n\x0cRecordBackup\x12\x1d.coord.v1.RecordBackupRequest\x1a\x1e.coord.v1.RecordBackupResponse\x12J\n\x0b\x43onfirmMove\x12\x1c.coord.v1.ConfirmMoveRequest\x1a\x1d.coord.v1.ConfirmMoveResponseB,\n\x08\x63oord.v1B\x06\x42\x61\x63kupZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -24,26 +24,36 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'coord.v1.backup_pb2', _glob
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\010coord.v1B\006BackupZ\030coordpb/coord/v1;coordv1'
+  _globals['_UPDATEBACKUPPOLICYREQUEST_SITESENTRY']._loaded_options = None
+  _globals['_UPDATEBACKUPPOLICYREQUEST_SITESENTRY']._serialized_options = b'8\001'
   _globals['_CREATEBACKUPREQUEST']._serialized_start=58
   _globals['_CREATEBACKUPREQUEST']._serialized_end=184
   _globals['_BACKUPMANIFEST']._serialized_start=187
-  _globals['_BACKUPMANIFEST']._serialized_end=433
-  _globals['_BACKUPVALUE']._serialized_start=435
-  _globals['_BACKUPVALUE']._serialized_end=477
-  _globals['_BACKUPPART']._serialized_start=480
-  _globals['_BACKUPPART']._serialized_end=624
-  _globals['_BACKUPBARRIERREQUEST']._serialized_start=626
-  _globals['_BACKUPBARRIERREQUEST']._serialized_end=648
-  _globals['_BACKUPBARRIERRESPONSE']._serialized_start=650
-  _globals['_BACKUPBARRIERRESPONSE']._serialized_end=688
-  _globals['_RECORDBACKUPREQUEST']._serialized_start=690
-  _globals['_RECORDBACKUPREQUEST']._serialized_end=812
-  _globals['_RECORDBACKUPRESPONSE']._serialized_start=814
-  _globals['_RECORDBACKUPRESPONSE']._serialized_end=878
-  _globals['_ADVANCEBACKUPSCHEDULEREQUEST']._serialized_start=880
-  _globals['_ADVANCEBACKUPSCHEDULEREQUEST']._serialized_end=989
-  _globals['_SWITCHBACKUPBRANCHREQUEST']._serialized_start=992
-  _globals['_SWITCHBACKUPBRANCHREQUEST']._serialized_end=1127
-  _globals['_BACKUPS']._serialized_start=1130
-  _globals['_BACKUPS']._serialized_end=1373
+  _globals['_BACKUPMANIFEST']._serialized_end=452
+  _globals['_BACKUPVALUE']._serialized_start=454
+  _globals['_BACKUPVALUE']._serialized_end=496
+  _globals['_BACKUPPART']._serialized_start=499
+  _globals['_BACKUPPART']._serialized_end=643
+  _globals['_BACKUPBARRIERREQUEST']._serialized_start=645
+  _globals['_BACKUPBARRIERREQUEST']._serialized_end=667
+  _globals['_BACKUPBARRIERRESPONSE']._serialized_start=669
+  _globals['_BACKUPBARRIERRESPONSE']._serialized_end=707
+  _globals['_RECORDBACKUPREQUEST']._serialized_start=709
+  _globals['_RECORDBACKUPREQUEST']._serialized_end=831
+  _globals['_RECORDBACKUPRESPONSE']._serialized_start=833
+  _globals['_RECORDBACKUPRESPONSE']._serialized_end=897
+  _globals['_CONFIRMMOVEREQUEST']._serialized_start=899
+  _globals['_CONFIRMMOVEREQUEST']._serialized_end=960
+  _globals['_CONFIRMMOVERESPONSE']._serialized_start=962
+  _globals['_CONFIRMMOVERESPONSE']._serialized_end=1025
+  _globals['_UPDATEBACKUPPOLICYREQUEST']._serialized_start=1028
+  _globals['_UPDATEBACKUPPOLICYREQUEST']._serialized_end=1351
+  _globals['_UPDATEBACKUPPOLICYREQUEST_SITESENTRY']._serialized_start=1273
+  _globals['_UPDATEBACKUPPOLICYREQUEST_SITESENTRY']._serialized_end=1317
+  _globals['_ADVANCEBACKUPSCHEDULEREQUEST']._serialized_start=1353
+  _globals['_ADVANCEBACKUPSCHEDULEREQUEST']._serialized_end=1462
+  _globals['_SWITCHBACKUPBRANCHREQUEST']._serialized_start=1465
+  _globals['_SWITCHBACKUPBRANCHREQUEST']._serialized_end=1600
+  _globals['_BACKUPS']._serialized_start=1603
+  _globals['_BACKUPS']._serialized_end=1922
 # @@protoc_insertion_point(module_scope)

@@ -20,7 +20,7 @@ class CreateBackupRequest(_message.Message):
     def __init__(self, stale: _Optional[bool] = ..., max_stale_ms: _Optional[int] = ..., skip_missing_values: _Optional[bool] = ..., history: _Optional[bool] = ...) -> None: ...
 
 class BackupManifest(_message.Message):
-    __slots__ = ("cluster_id", "node_id", "revision", "level", "applied_index", "created_unix_ms", "state_unix_ms", "source", "max_age_ms", "version", "voters")
+    __slots__ = ("cluster_id", "node_id", "revision", "level", "applied_index", "created_unix_ms", "state_unix_ms", "source", "max_age_ms", "version", "voters", "needs_key")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -32,6 +32,7 @@ class BackupManifest(_message.Message):
     MAX_AGE_MS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     VOTERS_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_KEY_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     node_id: str
     revision: int
@@ -43,7 +44,8 @@ class BackupManifest(_message.Message):
     max_age_ms: int
     version: str
     voters: str
-    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., revision: _Optional[int] = ..., level: _Optional[int] = ..., applied_index: _Optional[int] = ..., created_unix_ms: _Optional[int] = ..., state_unix_ms: _Optional[int] = ..., source: _Optional[str] = ..., max_age_ms: _Optional[int] = ..., version: _Optional[str] = ..., voters: _Optional[str] = ...) -> None: ...
+    needs_key: bool
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., revision: _Optional[int] = ..., level: _Optional[int] = ..., applied_index: _Optional[int] = ..., created_unix_ms: _Optional[int] = ..., state_unix_ms: _Optional[int] = ..., source: _Optional[str] = ..., max_age_ms: _Optional[int] = ..., version: _Optional[str] = ..., voters: _Optional[str] = ..., needs_key: _Optional[bool] = ...) -> None: ...
 
 class BackupValue(_message.Message):
     __slots__ = ("key", "stored")
@@ -94,6 +96,43 @@ class RecordBackupResponse(_message.Message):
     HEADER_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class ConfirmMoveRequest(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ...) -> None: ...
+
+class ConfirmMoveResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class UpdateBackupPolicyRequest(_message.Message):
+    __slots__ = ("header", "is_scheduled", "is_encrypted", "last_file", "destination", "sites", "moved_at")
+    class SitesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    IS_SCHEDULED_FIELD_NUMBER: _ClassVar[int]
+    IS_ENCRYPTED_FIELD_NUMBER: _ClassVar[int]
+    LAST_FILE_FIELD_NUMBER: _ClassVar[int]
+    DESTINATION_FIELD_NUMBER: _ClassVar[int]
+    SITES_FIELD_NUMBER: _ClassVar[int]
+    MOVED_AT_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    is_scheduled: bool
+    is_encrypted: bool
+    last_file: str
+    destination: str
+    sites: _containers.ScalarMap[str, str]
+    moved_at: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., is_scheduled: _Optional[bool] = ..., is_encrypted: _Optional[bool] = ..., last_file: _Optional[str] = ..., destination: _Optional[str] = ..., sites: _Optional[_Mapping[str, str]] = ..., moved_at: _Optional[int] = ...) -> None: ...
 
 class AdvanceBackupScheduleRequest(_message.Message):
     __slots__ = ("header", "series", "slot_unix_ms")

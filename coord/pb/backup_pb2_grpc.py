@@ -30,6 +30,11 @@ class BackupsStub:
                 request_serializer=coord_dot_v1_dot_backup__pb2.RecordBackupRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_backup__pb2.RecordBackupResponse.FromString,
                 _registered_method=True)
+        self.ConfirmMove = channel.unary_unary(
+                '/coord.v1.Backups/ConfirmMove',
+                request_serializer=coord_dot_v1_dot_backup__pb2.ConfirmMoveRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_backup__pb2.ConfirmMoveResponse.FromString,
+                _registered_method=True)
 
 
 class BackupsServicer:
@@ -58,6 +63,14 @@ class BackupsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ConfirmMove(self, request, context):
+        """Confirms that a cluster whose nodes all started on other hosts or in other directories has
+        moved, and is not a copy. It then prunes its earlier backups again. Idempotent.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_BackupsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -75,6 +88,11 @@ def add_BackupsServicer_to_server(servicer, server):
                     servicer.RecordBackup,
                     request_deserializer=coord_dot_v1_dot_backup__pb2.RecordBackupRequest.FromString,
                     response_serializer=coord_dot_v1_dot_backup__pb2.RecordBackupResponse.SerializeToString,
+            ),
+            'ConfirmMove': grpc.unary_unary_rpc_method_handler(
+                    servicer.ConfirmMove,
+                    request_deserializer=coord_dot_v1_dot_backup__pb2.ConfirmMoveRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_backup__pb2.ConfirmMoveResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -158,6 +176,33 @@ class Backups:
             '/coord.v1.Backups/RecordBackup',
             coord_dot_v1_dot_backup__pb2.RecordBackupRequest.SerializeToString,
             coord_dot_v1_dot_backup__pb2.RecordBackupResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ConfirmMove(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Backups/ConfirmMove',
+            coord_dot_v1_dot_backup__pb2.ConfirmMoveRequest.SerializeToString,
+            coord_dot_v1_dot_backup__pb2.ConfirmMoveResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -46,7 +46,7 @@ class MemberStatus(_message.Message):
     def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., reachable: _Optional[bool] = ..., version: _Optional[str] = ..., peer_address: _Optional[str] = ..., checked_index: _Optional[int] = ..., alarms: _Optional[_Iterable[str]] = ..., note: _Optional[str] = ..., secured: _Optional[bool] = ..., certificate_expires_unix_ms: _Optional[int] = ..., watchers: _Optional[int] = ...) -> None: ...
 
 class BackupStatus(_message.Message):
-    __slots__ = ("last_unix_ms", "last_revision", "last_node_id", "interval_ms", "failed_unix_ms", "error", "log_interval_ms", "restorable_from_unix_ms", "restorable_until_unix_ms")
+    __slots__ = ("last_unix_ms", "last_revision", "last_node_id", "interval_ms", "failed_unix_ms", "error", "log_interval_ms", "restorable_from_unix_ms", "restorable_until_unix_ms", "has_key", "site")
     LAST_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     LAST_REVISION_FIELD_NUMBER: _ClassVar[int]
     LAST_NODE_ID_FIELD_NUMBER: _ClassVar[int]
@@ -56,6 +56,8 @@ class BackupStatus(_message.Message):
     LOG_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     RESTORABLE_FROM_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     RESTORABLE_UNTIL_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    HAS_KEY_FIELD_NUMBER: _ClassVar[int]
+    SITE_FIELD_NUMBER: _ClassVar[int]
     last_unix_ms: int
     last_revision: int
     last_node_id: str
@@ -65,7 +67,9 @@ class BackupStatus(_message.Message):
     log_interval_ms: int
     restorable_from_unix_ms: int
     restorable_until_unix_ms: int
-    def __init__(self, last_unix_ms: _Optional[int] = ..., last_revision: _Optional[int] = ..., last_node_id: _Optional[str] = ..., interval_ms: _Optional[int] = ..., failed_unix_ms: _Optional[int] = ..., error: _Optional[str] = ..., log_interval_ms: _Optional[int] = ..., restorable_from_unix_ms: _Optional[int] = ..., restorable_until_unix_ms: _Optional[int] = ...) -> None: ...
+    has_key: bool
+    site: str
+    def __init__(self, last_unix_ms: _Optional[int] = ..., last_revision: _Optional[int] = ..., last_node_id: _Optional[str] = ..., interval_ms: _Optional[int] = ..., failed_unix_ms: _Optional[int] = ..., error: _Optional[str] = ..., log_interval_ms: _Optional[int] = ..., restorable_from_unix_ms: _Optional[int] = ..., restorable_until_unix_ms: _Optional[int] = ..., has_key: _Optional[bool] = ..., site: _Optional[str] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
     __slots__ = ("cluster_id", "leader", "term", "revision", "members", "node_id", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup", "on_hold", "restored_revision", "restored_state_unix_ms")

@@ -221,6 +221,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Cluster/GetNamespaceQuota": ("reader", {}),
     "coord.v1.Cluster/SetNamespaceQuota": ("operator", {"limit_tasks": 1_000}),
     "coord.v1.Backups/BackupBarrier": ("admin", {}),
+    "coord.v1.Backups/ConfirmMove": ("admin", {}),
     "coord.v1.Backups/RecordBackup": ("admin", {"created_unix_ms": 1, "node_id": "n1"}),
     "coord.v1.Auth/WhoAmI": (KNOWN, {}),
     "coord.v1.Auth/GetRoots": (PUBLIC, {}),

@@ -59,6 +59,7 @@ NO_METHOD: Final = {
     "SealJournals",
     "AdvanceBackupSchedule",
     "SwitchBackupBranch",
+    "UpdateBackupPolicy",
     "SubtractCosts",
 }
 """Commands that nodes make themselves, from calls that have cases or from their settings."""

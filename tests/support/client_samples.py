@@ -631,6 +631,11 @@ async def _(face: Face, cluster: Cluster) -> None:
     assert (await face.call("cluster.status")).backup.last_revision == info.manifest.revision
 
 
+@sample("backups.confirm_move")
+async def _(face: Face, cluster: Cluster) -> None:
+    assert await face.call("backups.confirm_move") is None
+
+
 # ---- mailboxes
 
 

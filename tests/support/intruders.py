@@ -430,6 +430,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Cluster/Diagnose", {}),
         ("Erasure/Status", {}),
         ("Backups/BackupBarrier", {}),
+        ("Backups/ConfirmMove", {}),
         ("Backups/RecordBackup", {"created_unix_ms": 1, "node_id": "n1"}),
         ("Cluster/NodeDigest", {}),
         ("Cluster/TransferLeader", {"target": "n1"}),

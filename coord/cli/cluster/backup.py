@@ -66,6 +66,13 @@ async def create(
     cli: Remote,
     destination: Dest,
     key_file: KeyFile = None,
+    unencrypted: Annotated[
+        bool,
+        typer.Option(
+            "--unencrypted",
+            help="Allow a backup without a key although the scheduled backups are encrypted.",
+        ),
+    ] = False,
     data_dir: Annotated[
         Path | None,
         typer.Option(
@@ -136,6 +143,10 @@ async def create(
     limits = bound_ms(until, "--until"), before_revision, before_index
     if sum(map(bool, limits)) > 1:
         raise CommandError("pass only one of --until, --before-revision and --before-index", USAGE)
+    if unencrypted and key_file is not None:
+        raise CommandError(
+            "--unencrypted cannot be combined with --key-file or COORD_BACKUP_KEY_FILE", USAGE
+        )
     if source is not None and (data_dir is not None or max_stale_ms is not None):
         raise CommandError("--from cannot be combined with --data-dir or --max-stale-ms", USAGE)
     if source is None and any(limits) and not (data_dir and before_index):
@@ -162,6 +173,7 @@ async def create(
                 skip_missing=skip_missing,
                 history=history,
                 before_index=before_index,
+                unencrypted=unencrypted,
             )
         else:
             async with cli.client() as client:
@@ -171,6 +183,7 @@ async def create(
                     max_stale_ms=max_stale_ms,
                     skip_missing_values=skip_missing,
                     history=history,
+                    unencrypted=unencrypted,
                 )
     if cli.out.is_json:
         cli.out.json(_as_json(info) | ({"dropped_entries": dropped} if any(limits) else {}))
@@ -333,6 +346,21 @@ def restore(
     report_restore(out, info, settings)
     warn_about_owner(target.data_dir)
     warn_if_incomplete(info)
+
+
+@remote(app, "confirm-move")
+async def confirm_move(cli: Remote) -> None:
+    """Confirm that the cluster has moved, and is not a copy.
+
+    After all nodes have started on other hosts or in other directories, the cluster prunes none of
+    its earlier backups, and `--from` asks which history to use. This command ends both. Never run
+    it on a copy, which would then delete the original's backups."""
+    async with cli.client() as client:
+        await client.backups.confirm_move()
+    if cli.out.is_json:
+        cli.out.json({"confirmed": True})
+    else:
+        cli.out.line("confirmed the move; the cluster prunes its earlier backups again")
 
 
 @app.command("keygen", cls=PlainCommand)

@@ -70,6 +70,7 @@ def describe_history(
         "revision": manifest.revision if manifest else 0,
         "node_id": manifest.node_id if manifest else "",
         "voters": manifest.voters if manifest else "",
+        "moved": history.is_moved,
         "from": source,
         "command": command_line("coord backup create", out, ("--from", source), *options),
         "own_files": [prefix + name for name in own_files(history, everything)],
@@ -86,5 +87,6 @@ def history_lines(described: Sequence[dict[str, Any]]) -> Iterator[str]:
                 f"cluster {one['cluster_id']}, last write {iso_time(one['last_write_unix_ms'])} at "
                 f"revision {one['revision']}, stored by {one['node_id']}{voters}"
             )
-        yield f"history {number}: {written}"
+        moved = ", after the nodes moved" if one["moved"] else ""
+        yield f"history {number}: {written}{moved}"
         yield f"  {one['command']}"

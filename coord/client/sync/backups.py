@@ -30,19 +30,21 @@ class Backups:
         max_stale_ms: Duration | None = 0,
         skip_missing_values: bool = False,
         history: bool = False,
+        unencrypted: bool = False,
         timeout_ms: Duration | None = None,
     ) -> BackupInfo:
         """Write a backup to a directory or an `s3://` URL, encrypted if `key_file` is given. It
-        includes every write acknowledged before the call and, with `history`, the run history.
+        includes every write acknowledged before the call and, with `history`, the run history. If
+        the cluster's scheduled backups are encrypted, pass `key_file` or `unencrypted=True`.
 
         If the cluster has no quorum, the call raises NoLeaderError. With a `max_stale_ms` other
         than 0, it backs up the most current reachable node instead, provided that its state is at
         most that old (None: any age). The manifest gives the age. `timeout_ms` limits the wait for
         a quorum, not the transfer.
 
-        Raises BackupFailedError if the transfer or the destination fails, or if no reachable node
-        has an intact copy of a large value. With `skip_missing_values`, the backup omits such
-        values instead, and the result counts them."""
+        Raises BackupFailedError if both are missing, if the transfer or the destination fails, or
+        if no reachable node has an intact copy of a large value. With `skip_missing_values`, the
+        backup omits such values instead, and the result counts them."""
         return self._loop.run(
             self._inner.create(
                 destination,
@@ -50,6 +52,13 @@ class Backups:
                 max_stale_ms=max_stale_ms,
                 skip_missing_values=skip_missing_values,
                 history=history,
+                unencrypted=unencrypted,
                 timeout_ms=timeout_ms,
             )
         )
+
+    def confirm_move(self, *, timeout_ms: Duration | None = None) -> None:
+        """Confirm that the cluster is not a copy, after all its nodes have started on other hosts
+        or in other directories. It then prunes its earlier backups again, and a restore no longer
+        asks which history to use. The caller needs the right to manage `backup`."""
+        self._loop.run(self._inner.confirm_move(timeout_ms=timeout_ms))

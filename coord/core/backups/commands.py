@@ -9,6 +9,7 @@ from coord.common.records import dataclass
 from coord.core.backups.state import (
     Backups,
     Branches,
+    Policy,
     backups_in,
     backups_of,
     make_tables,
@@ -18,7 +19,7 @@ from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_range, validate_name
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
-from coord.core.base.levels import BACKUP_BRANCHES_LEVEL, BACKUPS_LEVEL
+from coord.core.base.levels import BACKUP_BRANCHES_LEVEL, BACKUP_POLICY_LEVEL, BACKUPS_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
 from coord.core.base.table import Table
@@ -149,6 +150,65 @@ SWITCH_BACKUP_BRANCH: Final = CommandSpec(
 )
 
 
+@dataclass(slots=True)
+class UpdateBackupPolicy:
+    """Set the fields of the `Policy` that are neither None nor empty. Only a leader submits it."""
+
+    is_scheduled: bool | None
+    is_encrypted: bool | None
+    last_file: str
+    destination: str
+    sites: dict[str, str]
+    moved_at: int
+
+
+def _accept(command: object, level: int) -> Rejected | None:
+    return None
+
+
+def _update_policy(ctx: Context, table: Table[int, Backups], command: UpdateBackupPolicy) -> Done:
+    last = backups_in(table)
+    old = last.policy
+    policy = Policy(
+        old.is_scheduled if command.is_scheduled is None else command.is_scheduled,
+        old.is_encrypted if command.is_encrypted is None else command.is_encrypted,
+        command.last_file or old.last_file,
+        command.destination or old.destination,
+        tuple(sorted(command.sites.items())) or old.sites,
+        command.moved_at or old.moved_at,
+    )
+    put_backups(table, last._replace(policy=policy))
+    return Done(ctx.revision)
+
+
+UPDATE_BACKUP_POLICY: Final = CommandSpec(
+    UpdateBackupPolicy,
+    _update_policy,
+    access=Access("backup policy", (Need(Verb.MANAGE, Thing.BACKUP),), audited=_never),
+    validate=_accept,
+)
+
+
+@dataclass(slots=True)
+class ConfirmMove:
+    """Declare that the cluster has moved, and is not a copy."""
+
+
+def _confirm_move(ctx: Context, table: Table[int, Backups], command: ConfirmMove) -> Done:
+    last = backups_in(table)
+    if last.policy.moved_at:
+        put_backups(table, last._replace(policy=last.policy._replace(moved_at=0)))
+    return Done(ctx.revision)
+
+
+CONFIRM_MOVE: Final = CommandSpec(
+    ConfirmMove,
+    _confirm_move,
+    access=Access("coord.v1.Backups/ConfirmMove", (Need(Verb.MANAGE, Thing.BACKUP),)),
+    validate=_accept,
+)
+
+
 def _check(state: State) -> None:
     backups = backups_of(state)
     invariant(state.level >= BACKUPS_LEVEL or backups == Backups(), "backups need their level")
@@ -156,6 +216,8 @@ def _check(state: State) -> None:
     has_level = state.level >= BACKUP_BRANCHES_LEVEL
     invariant(has_level or backups.branches == Branches(), "branches need their level")
     invariant(len(backups.branches.ended) <= MAX_BRANCHES + 1, "the branches are bounded")
+    has_level = state.level >= BACKUP_POLICY_LEVEL
+    invariant(has_level or backups.policy == Policy(), "a backup policy needs its level")
 
 
 def _size(table: Table[int, Backups]) -> int:
@@ -165,7 +227,13 @@ def _size(table: Table[int, Backups]) -> int:
 BACKUPS: Final = Domain(
     "backups",
     tables=make_tables,
-    commands=(RECORD_BACKUP, ADVANCE_BACKUP_SCHEDULE, SWITCH_BACKUP_BRANCH),
+    commands=(
+        RECORD_BACKUP,
+        ADVANCE_BACKUP_SCHEDULE,
+        SWITCH_BACKUP_BRANCH,
+        UPDATE_BACKUP_POLICY,
+        CONFIRM_MOVE,
+    ),
     check=_check,
     size=_size,
 )

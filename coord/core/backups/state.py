@@ -1,4 +1,4 @@
-"""The record of the last backup, and the progress of the backup schedule."""
+"""The record of the last backup, the progress of the backup schedule, and what it requires."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from coord.core.state import State
 
 _KEY: Final = 0
 _FIRST_BRANCH_FIELD: Final = 5
+_FIRST_POLICY_FIELD: Final = 9
 
 
 class Branches(NamedTuple):
@@ -26,10 +27,29 @@ class Branches(NamedTuple):
     ended: tuple[tuple[str, int], ...] = ()
 
 
+class Policy(NamedTuple):
+    """What every leader must know about the scheduled backups, whatever its own settings are.
+
+    Attributes:
+        last_file: The name of the last scheduled backup.
+        destination: A digest of the destination that has `last_file`.
+        sites: Each member's ID, with a digest of its host and data directory.
+        moved_at: The log index at which all nodes were found at other sites, so that the cluster
+            may be a copy. It is 0 if that has not happened, or an operator has confirmed the move.
+    """
+
+    is_scheduled: bool = False
+    is_encrypted: bool = False
+    last_file: str = ""
+    destination: str = ""
+    sites: tuple[tuple[str, str], ...] = ()
+    moved_at: int = 0
+
+
 class Backups(NamedTuple):
     """The table's only row. `series` is a random ID in the names of this cluster's scheduled
     backups, and `slot_unix_ms` is the scheduled time of the last one. The other fields describe the
-    newest backup, whether scheduled or not, except for `branches`."""
+    newest backup, whether scheduled or not, except for `branches` and `policy`."""
 
     series: str = ""
     slot_unix_ms: int = 0
@@ -37,18 +57,25 @@ class Backups(NamedTuple):
     created_unix_ms: int = 0
     node_id: str = ""
     branches: Branches = Branches()
+    policy: Policy = Policy()
 
 
 def _encode(key: int, backups: Backups) -> Row:
-    return (*backups[:-1], *(backups.branches if backups.branches != Branches() else ()))
+    policy = backups.policy if backups.policy != Policy() else ()
+    branches = backups.branches if policy or backups.branches != Branches() else ()
+    return (*backups[:_FIRST_BRANCH_FIELD], *branches, *policy)
 
 
 def _decode(row: GivenRow) -> tuple[int, Backups]:
-    backups, rest = Backups(*row[:_FIRST_BRANCH_FIELD]), row[_FIRST_BRANCH_FIELD:]
-    if rest:
+    backups = Backups(*row[:_FIRST_BRANCH_FIELD])
+    if rest := row[_FIRST_BRANCH_FIELD:_FIRST_POLICY_FIELD]:
         current, term, floor, ended = rest
         pairs = tuple([(branch, end) for branch, end in ended])
         backups = backups._replace(branches=Branches(current, term, floor, pairs))
+    if rest := row[_FIRST_POLICY_FIELD:]:
+        policy = Policy(*rest)
+        sites = tuple([(node_id, site) for node_id, site in policy.sites])
+        backups = backups._replace(policy=policy._replace(sites=sites))
     return _KEY, backups
 
 
@@ -74,6 +101,9 @@ def put_backups(table: Table[int, Backups], backups: Backups) -> None:
 
 def forget_backups(table: Table[int, Backups]) -> None:
     """Clear the record. A restored cluster starts its own series, so that it never replaces or
-    prunes the files of the original."""
-    if _KEY in table:
+    prunes the files of the original. Its data is as sensitive as before, so it still needs a
+    key."""
+    if backups_in(table).policy.is_encrypted:
+        put_backups(table, Backups(policy=Policy(is_encrypted=True)))
+    elif _KEY in table:
         table.remove(_KEY)

@@ -344,6 +344,8 @@ PURGED_BUDGETS_LEVEL: Final = 14
 # Level 15
 DRAWN_ID_LEVEL: Final = 15
 """A cluster whose nodes have no record of its founders draws a history ID."""
+BACKUP_POLICY_LEVEL: Final = 15
+"""The cluster records that its backups are on and encrypted, and where its nodes run."""
 CACHE_SCOPES_LEVEL: Final = 15
 """A cached result belongs to its function's source, and to the baggage if that was read."""
 COMPUTED_OPTIONS_LEVEL: Final = 15

@@ -5,15 +5,11 @@ Such a leader exports the others' interval, so that the missing backups count as
 
 from __future__ import annotations
 
-import asyncio
 from typing import Final
 
+from coord.node.backup_peers import ask_peers
 from coord.node.metrics.families import Node
-from coord.pb import cluster_pb2 as pb
-from coord.replication.port import Member
 
-_NODE_STATUS: Final = "/coord.v1.Cluster/NodeStatus"
-_ASK_TIMEOUT_S: Final = 3.0
 ASK_AGAIN_S: Final = 60.0
 
 
@@ -25,16 +21,10 @@ async def follow_backup_intervals(node: Node) -> None:
         term, is_leader = leadership.term, leadership.is_leader
         if is_leader and not backend.backups.interval_ms:
             members = backend.replicator.status().members
-            peers = [one for one in members if one.node_id != backend.node_id]
-            found = await asyncio.gather(*(_ask(node, one) for one in peers))
-            node.peer_backup_intervals_ms = dict(found)
+            answers, ids = await ask_peers(backend, members), {one.node_id for one in members}
+            # A member that does not answer keeps its last interval.
+            known = {one: ms for one, ms in node.peer_backup_intervals_ms.items() if one in ids}
+            found = {one: status.interval_ms for one, status in answers.items()}
+            node.peer_backup_intervals_ms = known | found
         if (term, is_leader) == (leadership.term, leadership.is_leader):
             await leadership.wait_for_change(ASK_AGAIN_S)
-
-
-async def _ask(node: Node, peer: Member) -> tuple[str, int]:
-    """Return a member's ID and interval. One that does not answer keeps its last interval."""
-    raw = await node.backend.forwarder.ask(peer.client_address, _NODE_STATUS, b"", _ASK_TIMEOUT_S)
-    if raw is None:
-        return peer.node_id, node.peer_backup_intervals_ms.get(peer.node_id, 0)
-    return peer.node_id, pb.NodeStatusResponse.FromString(raw).backup.interval_ms

@@ -18,6 +18,7 @@ from coord.security.chains import trust_path
 _ALARMS: Final = (
     "BACKUP_FAILED",
     "BACKUP_FORKED",
+    "BACKUP_MOVED",
     "BACKUP_UNENCRYPTED",
     "CLIENT_PORT_UNREACHABLE",
     "CLOCK_WRONG",

@@ -24,6 +24,12 @@ class SeveralHistoriesError(BackupError):
             if is_fork
             else f"{source} has the backups of several clusters"
         )
+        if is_fork and any(one.is_moved for one in histories):
+            self.cause = (
+                f"the backups in {source} may include those of a copy: all nodes of the cluster "
+                "have started on other hosts or in other directories, and no operator has run "
+                "'coord backup confirm-move'"
+            )
         choices = [listing.prefix + selector_of(one, listing.histories) for one in histories]
         options = " or ".join(command_line("", ("--from", one)) for one in choices)
         super().__init__(f"{self.cause}; pass {options}")
@@ -43,7 +49,11 @@ def selector_of(history: History, everything: Sequence[History]) -> str:
 
 def selected_by(name: str, everything: Sequence[History]) -> list[History]:
     """Return the histories that a file can mean. A backup from before a fork means the side that
-    still depends on it, if all others have a later one."""
+    still depends on it, if all others have a later one. The last file before an unconfirmed move
+    means the history that ends with it."""
     including = [one for one in everything if any(file.name == name for file in one.files)]
+    ending = [one for one in including if one.tip.name == name]
+    if len(ending) == 1:
+        return ending
     depending = [one for one in including if name in list(one.backups)[-1:]]
     return depending if len(depending) == 1 else including

@@ -10,6 +10,7 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
+from coord.core.backups.state import backups_of
 from coord.core.base.levels import HISTORY_COPY_LEVEL
 from coord.core.state import State
 from coord.node.recovery.errors import RecoveryError
@@ -36,6 +37,7 @@ async def back_up_directory(
     skip_missing: bool = False,
     history: bool = False,
     before_index: int | None = None,
+    unencrypted: bool = False,
 ) -> tuple[BackupInfo, int]:
     """Back up a stopped node without changing its directory. Return the backup, and the number of
     entries that `before_index` dropped. Blocks the event loop while the state loads. Raises
@@ -60,7 +62,8 @@ async def back_up_directory(
             async with aclosing(
                 parts_of(node.machine.state, _manifest(node), read, items)
             ) as parts:
-                return await save(parts, destination, key), node.dropped_entries
+                info = await save(parts, destination, key, unencrypted=unencrypted)
+                return info, node.dropped_entries
     except RecoveryError as error:
         raise BackupError(str(error)) from error
 
@@ -89,6 +92,7 @@ def _manifest(node: StoppedNode) -> pb.BackupManifest:
         max_age_ms=0 if node.is_complete else None,
         version=version("coord-store"),
         voters=voters_setting(node.members),
+        needs_key=backups_of(state).policy.is_encrypted,
     )
 
 

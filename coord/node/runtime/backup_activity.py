@@ -33,9 +33,15 @@ class BackupActivity:
     """`interval_ms` is 0 without a schedule, and `log_interval_ms` without continuous backup. Only
     a leader knows the latest period that can be restored. Its Unix times are 0 otherwise.
 
-    `unencrypted_slot_ms` is the slot of the last scheduled backup if this node stored it without a
-    key after encrypted ones, and 0 otherwise. A leader sets `is_forked` while the destination has
-    another history of this cluster."""
+    Attributes:
+        site: A digest of the node's host and data directory.
+        settings_failure: The node has led without a setting that the cluster's backups need.
+        lacks_key: That setting is the key.
+        listing_failure: The destination does not list a file that the cluster has stored there.
+        found_encrypted: The last listing had encrypted backups of this cluster.
+        is_forked: The destination has another history of this cluster.
+        is_moved: The destination has files from before an unconfirmed move.
+    """
 
     running: int = 0
     pace: Pace = field(default_factory=Pace)
@@ -46,18 +52,26 @@ class BackupActivity:
     restorable_from_ms: int = 0
     restorable_until_ms: int = 0
     is_forked: bool = False
-    unencrypted_slot_ms: int = 0
+    is_moved: bool = False
+    site: str = ""
+    has_key: bool = False
+    lacks_key: bool = False
+    found_encrypted: bool = False
+    settings_failure: Failure = field(default_factory=Failure)
+    listing_failure: Failure = field(default_factory=Failure)
 
     @property
     def failure(self) -> Failure:
-        """The failure to report. Continuous backup depends on the schedule, which comes first."""
-        return self.schedule_failure if self.schedule_failure.error else self.log_failure
+        """The failure to report. Each of these can cause the later ones."""
+        causes = self.settings_failure, self.schedule_failure, self.listing_failure
+        return next((one for one in causes if one.error), self.log_failure)
 
     @property
     def alarms(self) -> tuple[str, ...]:
         raised = {
             "BACKUP_FAILED": self.failure.error,
             "BACKUP_FORKED": self.is_forked,
-            "BACKUP_UNENCRYPTED": self.unencrypted_slot_ms,
+            "BACKUP_MOVED": self.is_moved,
+            "BACKUP_UNENCRYPTED": self.lacks_key,
         }
         return tuple(alarm for alarm, cause in raised.items() if cause)

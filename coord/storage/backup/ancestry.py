@@ -58,16 +58,30 @@ class Ancestry:
             limited to the recent ones.
         replaces: In the backups of a restored cluster, how far the other clusters had got when it
             stored its first one: an index for each "SERIES.BRANCH". None if that is not recorded.
+        moved_at: The index at which all nodes were found on other hosts or in other directories,
+            until an operator confirms that the cluster is not a copy. Otherwise 0.
     """
 
     branch: str = ""
     ended: Mapping[str, int] = field(default_factory=dict)
     floor: int = 0
     replaces: Mapping[str, int] | None = None
+    moved_at: int = 0
 
     def includes(self, file: Position) -> bool:
         """Return whether a file of the same series holds a part of this history."""
         return file.branch == self.branch or file.last <= self.ended.get(file.branch, self.floor)
+
+    def precedes_move(self, file: Position) -> bool:
+        """Return whether a file is from before an unconfirmed move, and so may belong to an
+        original of which this cluster is a copy."""
+        if not self.moved_at or file.branch == self.branch:
+            return False
+        return not file.branch or self.ended.get(file.branch, file.last) <= self.moved_at
+
+    def continues(self, file: Position) -> bool:
+        """Return whether this history supersedes one that ends with the file."""
+        return self.includes(file) and not self.precedes_move(file)
 
     def next_floor(self, files: Sequence[Position], kept: int, *, is_complete: bool) -> int:
         """Return the lowest floor with which the last `kept` of `ended` still include this
@@ -83,7 +97,8 @@ class Ancestry:
     def to_object(self) -> dict[str, Any]:
         replaces = None if self.replaces is None else dict(self.replaces)
         ended = dict(self.ended)
-        return {"branch": self.branch, "ended": ended, "floor": self.floor, "replaces": replaces}
+        values = {"branch": self.branch, "ended": ended, "floor": self.floor, "replaces": replaces}
+        return values | ({"moved_at": self.moved_at} if self.moved_at else {})
 
 
 def parse_ancestry(values: object) -> Ancestry:
@@ -92,8 +107,9 @@ def parse_ancestry(values: object) -> Ancestry:
         branch, ended = values.get("branch", ""), values.get("ended", {})
         floor, replaces = values.get("floor", 0), values.get("replaces")
         has_indexes = _are_indexes(ended) and (replaces is None or _are_indexes(replaces))
-        if type(branch) is str and type(floor) is int and has_indexes:
-            return Ancestry(branch, ended, floor, replaces)
+        moved_at = values.get("moved_at", 0)
+        if type(branch) is str and type(floor) is int and type(moved_at) is int and has_indexes:
+            return Ancestry(branch, ended, floor, replaces, moved_at)
     raise ValueError("field ancestry is invalid")
 
 

@@ -3,11 +3,13 @@
 A *history* is a file that no other file continues, its *tip*, and all files that lead to it. A
 series has one, unless its cluster was copied or rolled back: it has then *forked*, and the files
 from before the fork are in several histories. A restored cluster starts a new series, which
-*succeeds* the histories that have not grown since."""
+*succeeds* the histories that have not grown since. A cluster that may be a copy does not continue
+the files from before its move, so those form a history of their own."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from coord.common.records import dataclass
@@ -29,7 +31,8 @@ HeaderOf = Callable[[str], Header]
 @dataclass(frozen=True, slots=True, eq=False)
 class History:
     """`files` are in the order of the log. `manifest` is that of the newest readable one. If it is
-    None, the store did not return any, and `error` says why."""
+    None, the store did not return any, and `error` says why. `is_moved` means that
+    the tip follows an unconfirmed move."""
 
     series: str
     files: list[Position]
@@ -38,6 +41,7 @@ class History:
     manifest: Manifest | None
     replaces: Mapping[str, int] | None = None
     error: str = ""
+    is_moved: bool = False
 
     @property
     def tip(self) -> Position:
@@ -128,19 +132,22 @@ def histories_of(stored: SeriesFiles, header_of: HeaderOf) -> list[History]:
     heads: list[_Head] = []
     damaged: set[str] = set()  # branches of unknown origin, which no history may skip silently
     for branch, own in by_branch.items():
-        if not any(head.ancestry.includes(own[0]) for head in heads):
+        if not any(head.ancestry.continues(own[0]) for head in heads):
             if head := _head_of(own, header_of):
                 # A leader that is catching up can be behind its predecessor's last piece.
-                heads = [one for one in heads if not head.ancestry.includes(one.tip)] + [head]
+                heads = [one for one in heads if not head.ancestry.continues(one.tip)] + [head]
             else:
                 damaged.add(branch)
     if files and not heads:
         return [stored.history(files, None)]
     return [
-        stored.history(
-            [one for one in files if head.ancestry.includes(one) or one.branch in damaged],
-            head.manifest,
-            head.error,
+        replace(
+            stored.history(
+                [one for one in files if head.ancestry.includes(one) or one.branch in damaged],
+                head.manifest,
+                head.error,
+            ),
+            is_moved=bool(head.ancestry.moved_at),
         )
         for head in heads
     ]

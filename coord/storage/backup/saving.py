@@ -20,6 +20,10 @@ from coord.storage.backup.format import BackupWriter
 from coord.storage.backup.manifest import BackupInfo, Manifest
 
 _CLEANUP_S: Final = 5.0
+_NEEDS_KEY: Final = (
+    "this cluster's backups are encrypted, but no key was given; pass --key-file, or --unencrypted "
+    "to store its data in the clear (in Python, key_file= or unencrypted=True)"
+)
 
 
 def file_name(cluster_id: str, unix_ms: int, tag: str) -> str:
@@ -37,10 +41,12 @@ async def save(
     ancestry: Ancestry | None = None,
     before_commit: Callable[[], Awaitable[object]] | None = None,
     thread: Executor | None = None,
+    unencrypted: bool = False,
 ) -> BackupInfo:
     """Write a backup, by default under a unique name. Raises BackupError, or whatever `parts` and
     `before_commit` raise; the destination then has no new file. A given `thread` does the writing,
-    and is then shut down."""
+    and is then shut down. A manifest that needs a key is refused without one, unless `unencrypted`
+    is set."""
     file = _File(destination, key, name, ancestry)
     loop = asyncio.get_running_loop()
     # One thread, so that the cleanup follows any write that a cancellation left running.
@@ -48,6 +54,8 @@ async def save(
     writing = loop.run_in_executor(thread, lambda: None)
     try:
         async for part in parts:  # each is produced while the previous one is compressed
+            if key is None and part.manifest.needs_key and not unencrypted:
+                raise BackupError(_NEEDS_KEY)
             await writing
             writing = loop.run_in_executor(thread, file.add, part)
         await writing

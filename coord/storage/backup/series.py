@@ -2,7 +2,8 @@
 
 A file belongs to the series only if its name has the series' random ID. So manual backups, other
 clusters and restored copies of this cluster can share the destination. A copy of the cluster's
-disks has the same series, so a file is only deleted if no other history includes it."""
+disks has the same series, so a file is only deleted if no other history includes it, and if it
+is not from before an unconfirmed move."""
 
 from __future__ import annotations
 
@@ -116,7 +117,7 @@ class Series:
             return name not in shared and any(
                 self._names.fullmatch(one.chain)
                 and one.last < index
-                and self.ancestry.includes(Position(one.last, one.branch, name))
+                and self.ancestry.continues(Position(one.last, one.branch, name))
                 for one in pieces_among([name])
             )
 
@@ -138,6 +139,7 @@ class Series:
         ]
         others = [one for one in listing.histories if not self.ancestry.includes(one.tip)]
         shared = {file.name for one in others for file in one.files}
+        shared.update(one.name for one in own if self.ancestry.precedes_move(one))
         if any(one.error for one in others):  # what it needs is unknown
             shared.update(one.name for one in own if one.branch != self.ancestry.branch)
         broken = sorted([*listing.damaged, *listing.unreadable])

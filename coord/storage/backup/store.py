@@ -35,6 +35,10 @@ class BackupStore:
         self._read_key = read_key
         self._is_open = False
 
+    def path(self, name: str) -> str:
+        """Return the path or URL of a file. This does not contact the store."""
+        return self._place.path(name)
+
     async def key(self) -> BackupKey | None:
         """Read the key for new files, which the operator may replace at any time."""
         return await self.in_thread(self._read_key)

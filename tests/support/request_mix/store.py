@@ -186,6 +186,11 @@ def record_backup(d):
 
 
 @recipe("cluster")
+def confirm_move(d):
+    return {}
+
+
+@recipe("cluster")
 def resume_cluster(d):
     return {}
 

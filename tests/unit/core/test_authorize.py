@@ -138,6 +138,7 @@ def test_every_action_is_a_method() -> None:
         "fire schedule",
         "backup schedule",
         "backup branch",
+        "backup policy",
         "supply",
         "evict runs",
         "seal journals",

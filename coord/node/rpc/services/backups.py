@@ -73,6 +73,7 @@ async def backup_parts(
         max_age_ms=0 if is_current else backend.replicator.age_ms(),
         version=VERSION,
         voters=voters_setting(backend.replicator.status().members),
+        needs_key=backups_of(state).policy.is_encrypted,
     )
     read = partial(_read_available, values) if skip_missing else values.read
     activity.running += 1
@@ -126,6 +127,8 @@ def backup_status(backend: Backend) -> cluster_pb2.BackupStatus:
         log_interval_ms=activity.log_interval_ms,
         restorable_from_unix_ms=activity.restorable_from_ms,
         restorable_until_unix_ms=activity.restorable_until_ms,
+        has_key=activity.has_key,
+        site=activity.site,
     )
 
 

@@ -153,6 +153,8 @@ def test_numbers_are_for_ever() -> None:
         "RECORD_BACKUP": 205,
         "ADVANCE_BACKUP_SCHEDULE": 206,
         "SWITCH_BACKUP_BRANCH": 207,
+        "UPDATE_BACKUP_POLICY": 208,
+        "CONFIRM_MOVE": 209,
         "CONFIGURE_HISTORY": 270,
         "SET_QUEUE_HISTORY": 271,
         "ERASE_RUNS": 272,

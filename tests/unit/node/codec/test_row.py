@@ -25,6 +25,7 @@ def test_commands_that_only_nodes_create_have_no_method() -> None:
     assert names == {
         "ADVANCE_BACKUP_SCHEDULE",
         "SWITCH_BACKUP_BRANCH",
+        "UPDATE_BACKUP_POLICY",
         "SUBTRACT_COSTS",
         "BOOTSTRAP",
         "CANCEL_LOCK_WAIT",
