@@ -24,7 +24,9 @@ class SeveralHistoriesError(BackupError):
             if is_fork
             else f"{source} has the backups of several clusters"
         )
-        if is_fork and any(one.is_moved for one in histories):
+        # If the original has stored files since, the other one is certainly a copy.
+        is_continued = not all(own_files(one, histories) for one in histories)
+        if is_fork and is_continued and any(one.is_moved for one in histories):
             self.cause = (
                 f"the backups in {source} may include those of a copy: all nodes of the cluster "
                 "have started on other hosts or in other directories, and no operator has run "

@@ -74,6 +74,8 @@ class Bucket:
         now_ms, manifest = world.now_ms, header.manifest
         if (old := self.files.pop(name, None)) and old.writer is not writer:
             world.report("overwritten", f"{writer} replaced {name} of {old.writer}")
+        if not header.key_id:
+            world.report("unencrypted", f"{writer}/{current_node.get()} stored {name}")
         revision = manifest.revision if manifest.applied_index else 0
         last_index = manifest.applied_index or pieces_among([name])[0].last
         is_wrong = writer.clock_was_wrong_ms > now_ms - 2 * world.settings.interval_ms
@@ -164,6 +166,11 @@ class Client:
     def paginate(self, **_: Any) -> list[dict[str, Any]]:
         """Answer a listing of objects or of uploads."""
         files, uploads = sorted(self._bucket.files.items()), self._bucket.uploads.items()
+        if self._node and (since_ms := self._node.cluster.unlisted_since_ms):
+            own = self._node.cluster
+            files = [
+                row for row in files if row[1].writer is not own or row[1].stored_ms < since_ms
+            ]
         with self._request():
             objects = [{"Key": _PREFIX + name, "Size": len(one.data)} for name, one in files]
             unfinished = [{"Key": key, "UploadId": number} for number, (key, _) in uploads]

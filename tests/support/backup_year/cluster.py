@@ -15,17 +15,19 @@ from coord.core.backups.commands import RecordBackup
 from coord.core.base.refusal import Rejected
 from coord.node.backup_history import end_branches
 from coord.node.backup_log import LogBackup
+from coord.node.backup_policy import BackupPolicy
 from coord.node.backup_schedule import BackupSchedule
 from coord.node.backup_settings import store_of
 from coord.node.codec.envelope import EnvelopeItem, encode_envelope
 from coord.node.codec.kinds import CommandKind
 from coord.node.config import ServerConfig
+from coord.node.rpc.services.backups import backup_status
 from coord.node.runtime.backup_activity import BackupActivity
 from coord.node.runtime.cluster_clock import ClusterClock
 from coord.node.runtime.leader_view import LeaderView
 from coord.node.runtime.state_copy import Pace
 from coord.node.runtime.state_machine import ReplicatedStateMachine
-from coord.pb import etcd_rpc_pb2
+from coord.pb import cluster_pb2, etcd_rpc_pb2
 from coord.replication.port import (
     CLOCK_ALARM,
     AppliedEntry,
@@ -87,14 +89,15 @@ class _SlowPolling(LeaderView):
 
 
 class Node:
-    """One run of a node's process. It is the backend, the replicator and the proposer of its
-    jobs."""
+    """One run of a node's process. It is the backend, the replicator, the proposer and the
+    forwarder of its jobs. `lacks` is "key" or "destination" if it started without that setting."""
 
     cluster_id = "prod"
 
     def __init__(self, cluster: Cluster, node_id: str, chunks: list[bytes]) -> None:
         self.cluster, self.node_id, self._world = cluster, node_id, cluster.world
-        self.replicator = self.proposer = self
+        self.replicator = self.proposer = self.forwarder = self
+        self.lacks = cluster.lacking.get(node_id, "")
         self.is_dead = False
         self.requests_until_crash = 0
         self.applied_index = cluster.log[-1].at
@@ -115,21 +118,26 @@ class Node:
         return self.node_id
 
     def _start_jobs(self) -> list[asyncio.Task[None]]:
-        settings = self._world.settings
+        settings, folder = self._world.settings, self._world.folder / "unused"
+        if self.lacks == "destination":
+            policy = BackupPolicy(ServerConfig(data_dir=folder), self, None)
+            return list(map(asyncio.create_task, [end_branches(self), policy.run()]))
+        self.backups.site = self.cluster.sites[self.node_id]
         config = ServerConfig(
-            data_dir=self._world.folder / "unused",
+            data_dir=folder,
             backup_destination=DESTINATION,
             backup_interval_ms=settings.interval_ms,
             backup_log_interval_ms=HOUR_MS if settings.is_continuous else 0,
             backup_keep=settings.keep,
             backup_history=False,
-            backup_key_file=self.cluster.key_files[self.node_id],
+            backup_key_file=None if self.lacks else self.cluster.key_files[self.node_id],
         )
         store = store_of(config)
         store.new_thread = Thread
         continuous = LogBackup(config, self, self, store) if settings.is_continuous else None
         schedule = BackupSchedule(config, self, self.clock.wall_ms, continuous, store)
-        jobs = [end_branches(self), *[job.run() for job in (schedule, continuous) if job]]
+        policy = BackupPolicy(config, self, store)
+        jobs = [end_branches(self), *[job.run() for job in (policy, schedule, continuous) if job]]
         return list(map(asyncio.create_task, jobs))
 
     def _machine_ns(self) -> int:
@@ -203,11 +211,23 @@ class Node:
 
     async def transfer_leadership(self, target: str | None = None) -> None:
         await self.read_barrier()
-        if self.node_id not in self.cluster.clock_errors_ms and self._world.chance(0.9):
+        if self.lacks:
+            self._world.reach(f"a leader without the {self.lacks} hands over")
+        elif self.node_id not in self.cluster.clock_errors_ms and self._world.chance(0.9):
             raise ReplicationError("no node took over")  # hourly elections would cost too much
-        self._world.reach("a leader hands over because of its clock")
+        else:
+            self._world.reach("a leader hands over because of its clock")
         self.cluster.elect(target, is_drawn=False)
         self.become(Role.FOLLOWER)
+
+    # The forwarder
+
+    async def ask(self, address: str, *_: object) -> bytes | None:
+        await asyncio.sleep(0.002)
+        peer = self.cluster.nodes.get(address.partition(":")[0])
+        if peer is None or peer.is_dead:
+            return None
+        return cluster_pb2.NodeStatusResponse(backup=backup_status(peer)).SerializeToString()
 
     # The proposer
 
@@ -224,11 +244,16 @@ class Node:
 class Cluster:
     """The ledger: `states` has the revision of every state that the cluster has had, by its digest,
     and `writes` what its clients were told. `undisturbed_ms` is the time of the last event that may
-    delay a backup."""
+    delay a backup. `may_be_copy` is set from a start at other sites until an operator's
+    confirmation."""
 
     def __init__(self, world: World, name: str, disk: Disk, key_files: dict[str, Any]) -> None:
         self.world, self.name, self.disk = world, name, disk
         self.key_files = key_files
+        self.lacking: dict[str, str] = {}  # see `Node.lacks`
+        self.sites = {one: f"{name}/{one}" for one in NODE_IDS}
+        self.may_be_copy = False
+        self.unlisted_since_ms = 0  # the store hides its later files from its own listings
         self.log, self.term = list(disk.log), disk.term
         self.nodes: dict[str, Node] = {}
         self.leader: Node | None = None

@@ -17,8 +17,15 @@ from coord.storage.backup.encryption import BackupKey
 from coord.storage.backup.errors import BackupError
 from coord.storage.backup.format import BackupReader
 from tests.support.backup_year.bucket import MAX_SKEW_MS, Bucket, File
-from tests.support.backup_year.cluster import Cluster
-from tests.support.backup_year.world import DESTINATION, HOUR_MS, POLL_MS, BrokenRuleError, World
+from tests.support.backup_year.cluster import Cluster, Node
+from tests.support.backup_year.world import (
+    DESTINATION,
+    HOUR_MS,
+    POLL_MS,
+    BrokenRuleError,
+    World,
+    current_node,
+)
 
 # One poll finds that a full backup is needed, the next takes it, and a third stores the log.
 SETTLING_MS = 3 * POLL_MS + HOUR_MS
@@ -73,7 +80,7 @@ class Judge:
                 cluster.clock_was_wrong_ms = world.now_ms
             if self._is_excused(cluster):
                 cluster.disturb()
-            elif self._has_settled(cluster):
+            elif self.has_settled(cluster):
                 interval_ms = 0 if settings.is_continuous else settings.interval_ms
                 if revision := cluster.revision_at(world.now_ms - SETTLING_MS - interval_ms):
                     self.owed[cluster] = revision
@@ -83,12 +90,13 @@ class Judge:
         return (
             cluster.leader is None
             or cluster.leader.state.ctx.on_hold
+            or all(one.lacks for one in cluster.nodes.values())
             or self._bucket.failure_rate > 0
             or world.slowest_job_ms > 1_000
             or (world.settings.checks_request_time and abs(cluster.clock_error_ms) > MAX_SKEW_MS)
         )
 
-    def _has_settled(self, cluster: Cluster, extra_ms: int = 0) -> bool:
+    def has_settled(self, cluster: Cluster, extra_ms: int = 0) -> bool:
         return self._world.now_ms - cluster.undisturbed_ms >= SETTLING_MS + extra_ms
 
     # Restores
@@ -148,7 +156,7 @@ class Judge:
         self.observe()
         result = await self._restore_latest()
         self._world.note(f"restore: {result if isinstance(result, str) else result.revision}")
-        claimants = self._claimants()
+        claimants = self._claimants() if not self._is_move_in_doubt() else self.clusters
         if isinstance(result, str):
             return await self._check_refusal(result, claimants)
         if len(claimants) == 2:
@@ -205,6 +213,16 @@ class Judge:
             and any(one.revision > revision for one in self._bucket.files_of(cluster))
         ]
 
+    def _is_move_in_doubt(self) -> bool:
+        """Return whether a possible copy has stored a file, and the original has a backup."""
+        rivalry = self.rivalry
+        if not rivalry or not rivalry.child.may_be_copy:
+            return False
+        files = filter(rivalry.parent.owns, self._bucket.files.values())
+        return any(one.is_full_backup for one in files) and bool(
+            self._bucket.files_of(rivalry.child)
+        )
+
     def _is_fresh(self, result: Restored, cluster: Cluster) -> bool:
         """Until a restored cluster owes a backup, its predecessor's state will do."""
         line = [*self.replaced, cluster]
@@ -260,7 +278,7 @@ class Judge:
         if rivalry and rivalry.is_related and len(self._claimants()) == 2:
             rivalry.forked_ms = rivalry.forked_ms or world.now_ms
             forked_for_ms = world.now_ms - rivalry.forked_ms
-        for cluster in filter(self._has_settled, self.clusters):
+        for cluster in filter(self.has_settled, self.clusters):
             is_raised = "BACKUP_FORKED" in cluster.leader.backups.alarms
             if is_raised and not rivalry:
                 raise BrokenRuleError("false alarm", f"{cluster} reports a fork")
@@ -268,6 +286,42 @@ class Judge:
                 if not is_raised:
                     raise BrokenRuleError("silent fork", f"{cluster} reports no fork")
                 world.reached["a cluster reports a fork"] += 1
+            self._check_settings(cluster)
+            self._check_listing_alarm(cluster)
+            self._check_move_alarm(cluster)
+
+    def _check_settings(self, cluster: Cluster) -> None:
+        """The cluster has settled, so one of its nodes has all settings."""
+        if lacks := cluster.leader.lacks:
+            raise BrokenRuleError("no hand-over", f"{cluster} has a leader without the {lacks}")
+
+    def check_unfit_node(self, node: Node) -> None:
+        """A node that has led without a setting reports that, even after it has handed over."""
+        wanted = {"BACKUP_FAILED", *(["BACKUP_UNENCRYPTED"] if node.lacks == "key" else [])}
+        if not wanted.issubset(node.backups.alarms):
+            raise BrokenRuleError("silent leader", f"{node} has led without the {node.lacks}")
+
+    def _check_listing_alarm(self, cluster: Cluster) -> None:
+        world, activity = self._world, cluster.leader.backups
+        is_raised = activity.listing_failure.error and "BACKUP_FAILED" in activity.alarms
+        if since_ms := cluster.unlisted_since_ms:
+            stored_ms = [one.stored_ms for one in cluster.full_backups]
+            is_due = any(since_ms < one < world.now_ms - SETTLING_MS for one in stored_ms)
+            if is_due and not is_raised:
+                raise BrokenRuleError("silent loss", f"{cluster} misses none of its unlisted files")
+            world.reached["a leader reports an unlisted file"] += is_due
+        elif is_raised and self.has_settled(cluster, 3 * world.settings.interval_ms):
+            raise BrokenRuleError("false alarm", f"{cluster}: {activity.listing_failure.error}")
+
+    def _check_move_alarm(self, cluster: Cluster) -> None:
+        is_raised = "BACKUP_MOVED" in cluster.leader.backups.alarms
+        if is_raised and not cluster.may_be_copy:
+            raise BrokenRuleError("false alarm", f"{cluster} reports a move")
+        files = filter(cluster.owns, self._bucket.files.values())
+        if cluster.may_be_copy and any(one.writer is not cluster for one in files):
+            if not is_raised:
+                raise BrokenRuleError("silent move", f"{cluster} reports no move")
+            self._world.reached["a cluster reports a move"] += 1
 
     # Space
 
@@ -276,6 +330,12 @@ class Judge:
         world = self._world
         if not deleter.owns(file):
             world.report("foreign file pruned", f"{deleter} deleted {file.name} of {file.writer}")
+        if deleter.may_be_copy and file.writer is not deleter:
+            world.report("earlier file pruned", f"{deleter} may be a copy, but deleted {file.name}")
+        if lacks := current_node.get().lacks:
+            world.report(
+                "unfit leader prunes", f"{deleter} deleted {file.name} without the {lacks}"
+            )
         for other in [one for one in self.clusters if one is not deleter and one.owns(file)]:
             files = list(filter(other.owns, self._bucket.files.values()))
             backups = sorted(
@@ -288,17 +348,17 @@ class Judge:
 
     def check_space(self) -> None:
         """After an undisturbed backup, a cluster has nothing older than the backups that it keeps.
-        The exceptions are locked files, and those from before a fork."""
+        The exceptions are locked files, those from before a fork, and all while some are unlisted."""
         world, settings = self._world, self._world.settings
         for cluster in self.clusters:
-            if not self._has_settled(cluster, settings.interval_ms):
+            if not self.has_settled(cluster, settings.interval_ms):
                 continue
             if not cluster.full_backups:
                 raise BrokenRuleError("stale", f"{cluster} has stored no backup")
             last = cluster.full_backups[-1]
             if last.stored_ms < world.now_ms - SETTLING_MS - settings.interval_ms:
                 raise BrokenRuleError("stale", f"the last full backup of {cluster} is {last.name}")
-            if last.stored_ms > world.now_ms - HOUR_MS:
+            if last.stored_ms > world.now_ms - HOUR_MS or cluster.unlisted_since_ms:
                 continue
             # A new leader keeps one more backup, and a lock extends the period.
             older = cluster.full_backups[: -settings.keep - 1]

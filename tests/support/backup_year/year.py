@@ -6,7 +6,7 @@ import asyncio
 import itertools
 import random
 import tempfile
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from unittest import mock
@@ -49,6 +49,7 @@ class Year:
         self._key_files: dict[str, Path | None] = dict.fromkeys(NODE_IDS)
         self._busy = asyncio.Lock()  # held while nodes stop or start
         self._level = 13 if world.settings.starts_below_level_14 else HIGHEST_LEVEL
+        self._upgraded_ms = 0
         self.judge = Judge(world, self.bucket, self._empty_cluster("production"))
 
     async def live(self, days: int) -> None:
@@ -62,6 +63,9 @@ class Year:
             self._set_clocks: 25,
             self._disturb_store: 20,
             self._lock_files: 40,
+            self._lose_setting: 40,
+            self._hide_files: 60,
+            self._move_node: 40,
             self._rotate_key: 40,
             self._rotate_credentials: 30,
             self._change_clusters: 10,
@@ -160,6 +164,53 @@ class Year:
             await self._wait_between(1, MINUTE_MS)
             await self.judge.check_latest()
 
+    def _remembers(self, cluster: Cluster) -> bool:
+        """Return whether a cluster has had the time to record its settings and its nodes' sites."""
+        return (
+            self._level == HIGHEST_LEVEL
+            and cluster in self.judge.owed
+            and cluster.full_backups[-1].stored_ms > self._upgraded_ms + DAY_MS
+        )
+
+    async def _restart(self, cluster: Cluster, node_ids: Sequence[str]) -> None:
+        if cluster.leader:
+            await cluster.stop(*node_ids, crash=False)
+            cluster.start()
+
+    async def _lose_setting(self) -> None:
+        """Some nodes restart without the key or the destination, and one of them is elected."""
+        world = self.world
+        async with self._busy:
+            cluster = self.judge.production
+            if not cluster.leader or not self._remembers(cluster):
+                return
+            node_ids = world.random.sample(NODE_IDS, world.deal(1, 2, 3))
+            cluster.lacking = dict.fromkeys(node_ids, lacks := world.deal("key", "destination"))
+            world.reach(f"{'all' if len(node_ids) == 3 else 'some'} nodes lack the {lacks}")
+            await self._restart(cluster, node_ids)
+            if not (old := cluster.leader).lacks:
+                cluster.elect(node_ids[0])
+                old.become(Role.FOLLOWER)
+            unfit = cluster.leader
+            await self._wait(MINUTE_MS)
+            self.judge.check_unfit_node(unfit)
+        await self._wait_between(2 * DAY_MS, 8 * DAY_MS)
+        async with self._busy:
+            world.note(f"the nodes of {cluster} have all settings")
+            cluster.lacking = {}
+            await self._restart(cluster, node_ids)
+
+    async def _move_node(self) -> None:
+        """One disk moves to another host while the others keep running, so this is no copy."""
+        async with self._busy:
+            cluster = self.judge.production
+            self.judge.observe()
+            if self.judge.has_settled(cluster) and not cluster.lacking:
+                node_id = cluster.leader.node_id
+                self.world.reach("one node moves", node_id)
+                cluster.sites[node_id] += "+"
+                await self._restart(cluster, [node_id])
+
     async def _flap(self, elections: int) -> None:
         async with self._busy:
             cluster = self.judge.production
@@ -222,6 +273,16 @@ class Year:
         await self.judge.check_latest()
         world.note("the store has recovered")
         bucket.failure_rate, world.slowest_job_ms = 0, 50
+
+    async def _hide_files(self) -> None:
+        world, cluster = self.world, self.judge.production
+        if cluster in self.judge.owed:
+            world.reach("the store lists no new files")
+            cluster.unlisted_since_ms = world.now_ms
+            await self._wait_between(3 * DAY_MS, 12 * DAY_MS)
+            world.note("the store lists all files")
+            cluster.unlisted_since_ms = 0
+            cluster.disturb()
 
     async def _lock_files(self) -> None:
         world, bucket = self.world, self.bucket
@@ -296,13 +357,14 @@ class Year:
             await self._upgrade()
         elif self.judge.production in self.judge.owed:
             common = [self._lose_production, self._copy_disk] * 2
-            await self.world.deal(*common, self._restore_for_drill, self._found_again)()
+            rare = self._restore_for_drill, self._found_again, self._start_elsewhere
+            await self.world.deal(*common, *rare)()
 
     async def _upgrade(self) -> None:
         await self._wait(30 * DAY_MS)
         async with self._busy:
             self.world.reach("the cluster is upgraded")
-            self._level = HIGHEST_LEVEL
+            self._level, self._upgraded_ms = HIGHEST_LEVEL, self.world.now_ms
             request = cluster_pb2.RaiseLevelRequest(level=HIGHEST_LEVEL)
             self.judge.production.commit(CommandKind.RAISE_LEVEL, request.SerializeToString())
 
@@ -333,13 +395,14 @@ class Year:
     async def _copy_disk(self) -> None:
         world, judge, original = self.world, self.judge, self.judge.production
         async with self._busy:
-            disk = original.copy_disk()
+            disk, sites = original.copy_disk(), dict(original.sites)
         if (age_ms := world.deal(0, HOUR_MS, 3 * DAY_MS, 20 * DAY_MS, None)) is None:
             await self._outlive_the_ancestry()
         else:
             await self._wait(age_ms)
         async with self._busy:
             copy = self._cluster("copy", disk)
+            copy.sites = sites  # as a clone of the whole machines, so only the fork shows it
             judge.rivalry = Rivalry(original, copy)
             is_pruned = all(one.stored_ms > disk.taken_ms for one in self.bucket.files_of(original))
             world.reach("a copy starts" + (" after all its files were pruned" if is_pruned else ""))
@@ -350,6 +413,39 @@ class Year:
             copy.start()
             copy.write()
         await self._end_rivalry()
+
+    async def _start_elsewhere(self) -> None:
+        """Production stops, and its disks start on other hosts. That is a drill or a move."""
+        world, judge, original = self.world, self.judge, self.judge.production
+        while not self._remembers(original):
+            await self._wait(DAY_MS)
+        async with self._busy:
+            await original.stop(crash=False)
+            copy = self._cluster("elsewhere", original.copy_disk())
+            copy.may_be_copy = True
+            judge.rivalry = Rivalry(original, copy)
+            copy.start()
+            copy.write()
+        await self._inspect_next_files(1)
+        await self._wait((world.settings.keep + 2) * world.settings.interval_ms)
+        await judge.check_latest()
+        if world.deal("drill", "move") == "drill":
+            async with self._busy:
+                world.reach("production starts again after a drill on its disks")
+                original.start()
+                original.write()
+            await self._end_rivalry()
+            return
+        async with self._busy:
+            world.reach("an operator confirms a move")
+            copy.commit(CommandKind.CONFIRM_MOVE)
+            copy.may_be_copy = False
+            copy.disturb()
+            judge.production = copy
+        while not judge.has_settled(copy):
+            await self._wait(DAY_MS)
+        judge.rivalry = None
+        await judge.check_latest()
 
     async def _restore_for_drill(self) -> None:
         judge = self.judge
