@@ -30,7 +30,8 @@ x-node: &node
   environment:
     COORD_DATA_DIR: /var/lib/coord/data
     COORD_HTTP_LISTEN: 0.0.0.0:7600
-    # A directory or an s3:// URL. Set it to "" to disable scheduled backups.
+    # A directory or an s3:// URL. For no scheduled backups, set it to "". If the cluster has
+    # had some, also put COORD_BACKUP_DISABLED=true into node.env.
     COORD_BACKUP_DESTINATION: ${BACKUP_DESTINATION-/var/backups/coord}
     COORD_BACKUP_INTERVAL_MS: ${BACKUP_INTERVAL_MS:-3600000}
     COORD_BACKUP_KEEP: ${BACKUP_KEEP:-24}

@@ -36,9 +36,7 @@ BACKUP_BARRIER = ClientMethod(
 RECORD_BACKUP = ClientMethod(
     _SERVICE + "RecordBackup", pb.RecordBackupRequest, pb.RecordBackupResponse, alone=True
 )
-CONFIRM_MOVE = ClientMethod(
-    _SERVICE + "ConfirmMove", pb.ConfirmMoveRequest, pb.ConfirmMoveResponse
-)
+CONFIRM_MOVE = ClientMethod(_SERVICE + "ConfirmMove", pb.ConfirmMoveRequest, pb.ConfirmMoveResponse)
 
 _SILENCE_S: Final = 60.0
 _RETRY_S: Final = 0.2

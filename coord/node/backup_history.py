@@ -78,7 +78,7 @@ class BackupHistory:
         self._backend = backend
         self._store = store
         self._opened: dict[int, Ancestry] = {}  # by term, only the last one
-        self._moved_at = 0  # as of the last survey
+        self._watched = 0, 0  # the level and `moved_at`: a change to them must not wait
         self._watch_at = 0.0
 
     def ancestry(self, term: int) -> Ancestry | None:
@@ -97,11 +97,12 @@ class BackupHistory:
         self.needs_backup, self._watch_at = False, 0.0
 
     async def watch(self) -> None:
-        """Look for forks if that is due. The backups themselves report the faults of the store."""
+        """Survey the destination if that is due. The backups themselves report store errors."""
         now = asyncio.get_running_loop().time()
         backups = backups_of(self._backend.state)
-        if backups.series and (now >= self._watch_at or backups.policy.moved_at != self._moved_at):
-            self._watch_at, self._moved_at = now + _WATCH_S, backups.policy.moved_at
+        watched = self._backend.state.level, backups.policy.moved_at
+        if backups.series and (now >= self._watch_at or watched != self._watched):
+            self._watch_at, self._watched = now + _WATCH_S, watched
             try:
                 await self.survey(to_write=False)
             except (BackupError, CallError, ReplicationError) as error:

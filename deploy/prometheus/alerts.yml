@@ -143,7 +143,7 @@ groups:
   - name: coord-storage
     rules:
       - alert: CoordNodeAlarm
-        expr: coord_alarm{alarm!~"BACKUP_FAILED|BACKUP_FORKED|BACKUP_UNENCRYPTED|DISK_SLOW|CLIENT_PORT_UNREACHABLE|CLOCK_WRONG"} == 1
+        expr: coord_alarm{alarm!~"BACKUP_FAILED|BACKUP_FORKED|BACKUP_MOVED|BACKUP_UNENCRYPTED|DISK_SLOW|CLIENT_PORT_UNREACHABLE|CLOCK_WRONG"} == 1
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -225,12 +225,20 @@ groups:
           summary: "A copy of the cluster has written to its backup destination."
           runbook: docs/operations/alerts.md#coordbackupforked
 
-      # The alarm ends with the next encrypted backup, but the unencrypted file remains.
+      - alert: CoordBackupMoved
+        expr: max by (job) (max_over_time(coord_alarm{alarm="BACKUP_MOVED"}[3m])) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "All nodes have moved, so the cluster may be a copy."
+          runbook: docs/operations/alerts.md#coordbackupmoved
+
+      # A restart ends the alarm, even if the node still has no key.
       - alert: CoordBackupUnencrypted
         expr: max by (job) (max_over_time(coord_alarm{alarm="BACKUP_UNENCRYPTED"}[1h])) == 1
         labels: {severity: critical}
         annotations:
-          summary: "An unencrypted backup was stored after encrypted ones."
+          summary: "A node has led without the key of the encrypted backups."
           runbook: docs/operations/alerts.md#coordbackupunencrypted
 
       - alert: CoordBackupOverdue

@@ -255,6 +255,15 @@ tests:
         eval_time: 8m
         exp_samples: [{labels: '{alertname="CoordBackupForked"}', value: 1}]
 
+  - name: CoordBackupMoved fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_alarm{job="c", instance="n1", alarm="BACKUP_MOVED"}', values: 1x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="CoordBackupMoved"}', value: 1}]
+
   - name: CoordBackupOverdue fires
     interval: 1m
     input_series:

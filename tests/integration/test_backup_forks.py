@@ -56,7 +56,7 @@ async def forked(*clusters):
 
 async def choices(nodes):
     """Return the backup that each choice in the refusal leads to."""
-    with pytest.raises(SeveralHistoriesError, match="have forked") as raised:
+    with pytest.raises(SeveralHistoriesError, match=r"have forked|those of a copy") as raised:
         await nodes.rebuilt()
     everything = raised.value.listing.histories
     names = [selector_of(one, everything) for one in raised.value.histories]
@@ -223,4 +223,6 @@ async def test_a_restored_cluster_without_the_key_raises_the_alarm(tmp_path):
         await restored.serving()
         async with restored.client() as client:
             await client.cluster.resume()
-        await eventually(lambda: restored.activity.alarms == ("BACKUP_UNENCRYPTED",))
+        await eventually(lambda: "BACKUP_UNENCRYPTED" in restored.activity.alarms)
+        await eventually(lambda: restored.activity.schedule_failure.error)
+    assert {info.key_id for info in list_backups(old.place).backups} == {key.id}

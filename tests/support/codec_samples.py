@@ -15,7 +15,13 @@ from coord.core.auth.audit import RecordAudit
 from coord.core.auth.records import AuditNote, Binding, Rule
 from coord.core.auth.tokens import CreateToken, RevokeCertificate, RevokeToken, UseJoinToken
 from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
-from coord.core.backups.commands import AdvanceBackupSchedule, ConfirmMove, RecordBackup, SwitchBackupBranch, UpdateBackupPolicy
+from coord.core.backups.commands import (
+    AdvanceBackupSchedule,
+    ConfirmMove,
+    RecordBackup,
+    SwitchBackupBranch,
+    UpdateBackupPolicy,
+)
 from coord.core.base.access import Principal, Span
 from coord.core.base.request import RequestId
 from coord.core.base.values import ZSTD, Compressed
@@ -509,7 +515,13 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     ),
     K.UPDATE_BACKUP_POLICY: (
         backup_pb2.UpdateBackupPolicyRequest(
-            header=HEADER, is_scheduled=True, is_encrypted=True, last_file="f", destination="d", sites={"n": "s"}, moved_at=3
+            header=HEADER,
+            is_scheduled=True,
+            is_encrypted=True,
+            last_file="f",
+            destination="d",
+            sites={"n": "s"},
+            moved_at=3,
         ),
         UpdateBackupPolicy(True, True, "f", "d", {"n": "s"}, 3),
     ),

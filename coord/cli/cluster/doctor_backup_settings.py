@@ -38,7 +38,7 @@ def differences(nodes: Sequence[NodeDiagnosis], leader: str) -> Iterator[Differe
 
     for one in ranked:
         if not one.backup_destination:
-            message = f"{one.id} has no backup_destination, so backups stop while it leads"
+            message = f"{one.id} has no backup_destination, so it cannot take backups"
             yield Difference(message, _SAME_SETTINGS, one.id)
             continue
         if one.backup_destination != model.backup_destination:
@@ -57,8 +57,8 @@ def differences(nodes: Sequence[NodeDiagnosis], leader: str) -> Iterator[Differe
             yield Difference(message, _SAME_KEY, one.id)
         elif keyed and not one.backup_key_id:
             message = (
-                f"{one.id} has no backup_key_file, unlike {name(keyed)}, so backups are "
-                "unencrypted while it leads"
+                f"{one.id} has no backup_key_file, unlike {name(keyed)}, so it cannot take "
+                "encrypted backups"
             )
             yield Difference(message, _SAME_KEY, one.id)
         elif keyed and one.backup_key_id != keyed.backup_key_id:

@@ -77,7 +77,7 @@ _ALARM_ADVICE: Final = {
     "VALUES_MISSING": "Check the node's disk, and start any nodes that are down.",
     "VALUES_LOST": "Restore a backup, or delete the tasks, workflows or blobs that lost a value.",
     "SNAPSHOT_FAILED": "Look for replica_snapshot_failed in the node's log.",
-    "BACKUP_FAILED": "See the check `backups`, and the node's log.",
+    "BACKUP_FAILED": "See the checks `backups` and `backup-settings`, and the node's log.",
     "LOG_TOO_LARGE": "Wait for a snapshot, or fix what prevents it; see the node's log.",
 }
 # The cluster keeps working despite these faults, so they are only warnings.
@@ -90,8 +90,11 @@ _DEGRADED_ADVICE: Final = {
     "BACKUP_FORKED": "The backups have forked: a copy of this cluster, or one that was restored or "
     "rolled back, has written to the same backup_destination. Stop it or change its destination, "
     "and delete its files. `coord backup list DESTINATION` shows both histories.",
-    "BACKUP_UNENCRYPTED": "It stored an unencrypted backup after encrypted ones. Set its "
-    "backup_key_file and restart it. Then delete the unencrypted files.",
+    "BACKUP_UNENCRYPTED": "The cluster's backups are encrypted, but this node has no key. Set its "
+    "backup_key_file and restart it. To stop encrypting, set backup_unencrypted on every node.",
+    "BACKUP_MOVED": "All nodes have started on other hosts or in other directories, so the earlier "
+    "backups are not pruned. If the cluster has moved, run `coord backup confirm-move`. If it is a "
+    "copy, give it another backup_destination.",
 }
 
 

@@ -49,13 +49,15 @@ storage:
   className: ""
 
 backup:
-  # An s3:// URL, or a directory under /var/backups/coord. Empty disables scheduled backups.
+  # An s3:// URL, or a directory under /var/backups/coord. Empty means no scheduled backups.
+  # To turn them off later, also set config.backup_disabled.
   destination: ""
   intervalMs: 3600000
   keep: 24
   # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and any other AWS_* variables.
   credentialsSecret: ""
-  # A Secret whose entry `key` encrypts the backups.
+  # A Secret whose entry `key` encrypts the backups. To stop encrypting later, also set
+  # config.backup_unencrypted.
   keySecret: ""
   # A ReadWriteMany claim, which every node mounts at /var/backups/coord.
   claimName: ""

@@ -348,7 +348,7 @@ class Judge:
 
     def check_space(self) -> None:
         """After an undisturbed backup, a cluster has nothing older than the backups that it keeps.
-        The exceptions are locked files, those from before a fork, and all while some are unlisted."""
+        The exceptions are locked files, those from before a fork, and all if some are unlisted."""
         world, settings = self._world, self._world.settings
         for cluster in self.clusters:
             if not self.has_settled(cluster, settings.interval_ms):

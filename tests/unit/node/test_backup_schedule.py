@@ -11,7 +11,8 @@ import pytest
 
 from coord.client import Client
 from coord.core.backups.state import backups_of
-from coord.node import backup_schedule
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.node import backup_history, backup_schedule
 from coord.node.backup_schedule import BackupSchedule
 from coord.node.config import ServerConfig, load_config
 from coord.node.node import CannotStartError, Node
@@ -200,22 +201,58 @@ async def test_scheduled_backups_are_encrypted(tmp_path: Path) -> None:
     verified(info.path, key)
 
 
-async def test_an_unencrypted_backup_after_encrypted_ones_raises_an_alarm(tmp_path: Path) -> None:
+@pytest.mark.parametrize("remembers", [True, False], ids=["from the state", "from the files"])
+async def test_a_leader_without_the_key_stores_and_prunes_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, remembers: bool
+) -> None:
+    monkeypatch.setattr(backup_schedule, "_FIRST_RETRY_MS", 0)
+    if not remembers:  # as before the cluster's level is raised
+        monkeypatch.setattr(backup_history, "BACKUP_POLICY_LEVEL", HIGHEST_LEVEL + 1)
     create_key(key := tmp_path / "key")
     async with local_node() as local:
         keyed = Scheduled(local, tmp_path / "backups", backup_key_file=key)
-        plain, activity = Scheduled(local, keyed.directory), local.server.backend.backups
-        async with keyed.client, plain.client:
-            raised = []
-            for hour, leader in enumerate([plain, plain, keyed, plain, plain, plain, keyed], 1):
-                await leader.step(hour)
-                raised.append(activity.alarms == ("BACKUP_UNENCRYPTED",))
-            assert raised == [False, False, False, True, True, True, False]
-            await plain.step(8)
-            await keyed.schedule._advance(backups_of(plain.backend.state).series, 9 * HOUR_MS)
-            assert activity.alarms
-            await plain.step(9)  # another leader has taken this slot
-            assert not activity.alarms
+        plain = Scheduled(local, tmp_path / "elsewhere" if remembers else keyed.directory)
+        willing = Scheduled(local, keyed.directory, backup_unencrypted=True)
+        async with keyed.client, plain.client, willing.client:
+            assert [await keyed.step(hour) for hour in (1, 2)][-1] == [1, 2]
+            for hour in (3, 4, 5):
+                assert await plain.step(hour) == ([] if remembers else [1, 2])
+            assert "set backup_unencrypted = true" in await plain.problem()
+            assert [await willing.step(hour) for hour in (6, 7)][-1] == [6, 7]
+    assert [info.key_id for info in list_backups(keyed.directory).backups] == ["", ""]
+
+
+async def test_a_missing_backup_raises_an_alarm_that_outlasts_the_next_backup(
+    node: Scheduled, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(backup_history, "_WATCH_S", 0)
+    monkeypatch.setattr(backup_history, "_WATCH_S_PER_FILE", 0)
+    await node.step(1)
+    (file,) = node.directory.iterdir()
+    hidden = file.rename(node.directory.parent / "hidden")
+    node.restart()  # as a new leader, which has another disk
+    await node.step(1.1)
+    assert f"does not list {file.name}" in await node.problem()
+    hidden.rename(file)
+    await node.step(1.2)
+    assert not await node.problem()
+
+    file.unlink()
+    raised = []
+    for hour in (2, 2.1, 3, 3.1):
+        await node.step(hour)
+        raised.append(bool(await node.problem()))
+    assert raised == [True, True, True, False]
+
+
+async def test_a_new_destination_is_not_expected_to_list_the_last_backup(
+    tmp_path: Path,
+) -> None:
+    async with local_node() as local:
+        old, new = Scheduled(local, tmp_path / "old"), Scheduled(local, tmp_path / "new")
+        async with old.client, new.client:
+            assert [await old.step(1), await new.step(1.1), await new.step(2)] == [[1], [], [2]]
+            assert not await new.problem()
 
 
 def test_a_leader_without_the_schedule_is_reported() -> None:

@@ -30,7 +30,8 @@ _ALARMS: Final = {
     "LOG_TOO_LARGE": "its log keeps growing. Check why it writes no snapshot",
     "BACKUP_FAILED": "its last scheduled backup failed",
     "BACKUP_FORKED": "a copy of the cluster has written to its backup destination",
-    "BACKUP_UNENCRYPTED": "it stored an unencrypted backup after encrypted ones. Set its key",
+    "BACKUP_MOVED": "all nodes have moved. Unless this is a copy, run coord backup confirm-move",
+    "BACKUP_UNENCRYPTED": "it lacks the key of the encrypted backups. Set its backup_key_file",
     "VALUES_MISSING": "it lacks stored values and is fetching them from other nodes",
     "VALUES_LOST": "no node has an intact copy of some values. Restore a backup",
 }
