@@ -13,8 +13,8 @@ import structlog
 from coord.common.durations import backoff
 from coord.core.backups.state import backups_of
 from coord.node.backup_history import NO_KEY, lacks_key, needs_key, update_policy
-from coord.node.backup_peers import ask_peers
 from coord.node.config import ServerConfig
+from coord.node.rpc.backup_peers import ask_peers
 from coord.node.rpc.services.context import Backend
 from coord.node.runtime.errors import CallError
 from coord.replication.port import ReplicationError

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from coord.core.backups.state import backups_of
-from coord.node.backup_peers import ask_peers
 from coord.node.config import ServerConfig
+from coord.node.rpc.backup_peers import ask_peers
 from coord.node.rpc.services.context import Backend
 
 _MACHINE_ID: Final = Path("/etc/machine-id")

@@ -39,6 +39,7 @@ EXEMPT = {
     "chaos.testbed": "logs and devices",
     "chaos.workloads.journal": "what its handlers write",
     "chaos.workloads.scripts": "what its handlers write",
+    "coord.node.backup_sites": "the system's machine ID",
     "coord.storage.backup.directory": "backups, which are binary and streamed",
     "coord.web.dashboard.rendering": "its own static files",
     "coord.cli.install_source": "coord's own pyproject.toml and installation record",

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.node.backup_peers import ask_peers
 from coord.node.metrics.families import Node
+from coord.node.rpc.backup_peers import ask_peers
 
 ASK_AGAIN_S: Final = 60.0
 
