@@ -219,6 +219,8 @@ async def test_a_leader_without_backup_settings_exports_the_interval_of_the_othe
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backups, "ASK_AGAIN_S", 0.05)
+    # Once the cluster has recorded that its backups are on, such a leader hands over by itself.
+    monkeypatch.setattr("coord.node.backup_history.BACKUP_POLICY_LEVEL", 1 << 16)
     ahead_ns, port = 0, free_port()
     clock = Hardware(wall_ns=lambda: time.time_ns() + ahead_ns)
     nodes = Nodes(tmp_path, 2, clock, transfer_timeout_ms=2_000, shutdown_grace_ms=0)
