@@ -90,11 +90,15 @@ class Judge:
         return (
             cluster.leader is None
             or cluster.leader.state.ctx.on_hold
-            or all(one.lacks for one in cluster.nodes.values())
+            or all(map(self._cannot_store, cluster.nodes.values()))
             or self._bucket.failure_rate > 0
             or world.slowest_job_ms > 1_000
             or (world.settings.checks_request_time and abs(cluster.clock_error_ms) > MAX_SKEW_MS)
         )
+
+    def _cannot_store(self, node: Node) -> bool:
+        is_skewed = abs(node.cluster.clock_errors_ms.get(node.node_id, 0)) > MAX_SKEW_MS
+        return bool(node.lacks) or (is_skewed and self._world.settings.checks_request_time)
 
     def has_settled(self, cluster: Cluster, extra_ms: int = 0) -> bool:
         return self._world.now_ms - cluster.undisturbed_ms >= SETTLING_MS + extra_ms
