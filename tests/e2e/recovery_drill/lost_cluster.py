@@ -126,7 +126,8 @@ class Drill:
 
         async def record_state() -> None:
             folder = self.hosts.folder / "moments"
-            self._moments.append(await self.client.backups.create(folder, max_stale_ms=0))
+            moment = await self.client.backups.create(folder, max_stale_ms=0, unencrypted=True)
+            self._moments.append(moment)
 
         async def kill_leader() -> None:
             self.hosts.kill(leader := await self.leader())
