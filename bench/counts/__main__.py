@@ -12,10 +12,12 @@ from typing import Any
 
 from bench.counts import budgets
 from bench.counts.measure import WORKS, counted
+from bench.counts.shapes import ROLE, SHAPES, count_shape
 from bench.errors import BenchError
 from bench.harness.workspace import Place
 from coord.localcluster import LocalClusterError
 
+_BUDGETED = (*budgets.BUDGETED, *SHAPES)
 _EPILOG = (
     "Exit code 1: --check found a count above its budget; 2: wrong usage, a failed measurement, or "
     "the budgets do not apply to this Python or these libraries."
@@ -38,11 +40,13 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         "--update", metavar="REASON", help="set the budgets that have changed, and record why"
     )
     options = parser.parse_args(arguments)
-    if unknown := set(options.works) - WORKS.keys():
-        parser.error(f"unknown work {min(unknown)!r}: choose from {', '.join(WORKS)}")
-    if options.check or options.update is not None:
-        if unbudgeted := set(options.works) - set(budgets.BUDGETED):
-            known = ", ".join(budgets.BUDGETED)
+    has_budgets = options.check or options.update is not None
+    works = [*WORKS, *SHAPES] if has_budgets else list(WORKS)
+    if unknown := set(options.works) - set(works):
+        parser.error(f"unknown work {min(unknown)!r}: choose from {', '.join(works)}")
+    if has_budgets:
+        if unbudgeted := set(options.works) - set(_BUDGETED):
+            known = ", ".join(_BUDGETED)
             parser.error(f"work {min(unbudgeted)!r} has no budget: choose from {known}")
         if options.top or options.cpu or options.system_calls:
             parser.error("--check and --update cannot be used with --top, --cpu or --system-calls")
@@ -108,8 +112,11 @@ def _applicable_budgets() -> budgets.Budgets:
 
 
 def _measure(options: argparse.Namespace) -> dict[budgets.Key, budgets.Functions]:
-    with Place() as place, counted(place.path, options.base_port) as running:
-        return budgets.measure(running, options.works or budgets.BUDGETED)
+    works, measured = options.works or _BUDGETED, dict[budgets.Key, budgets.Functions]()
+    if on_processes := [one for one in works if one in WORKS]:
+        with Place() as place, counted(place.path, options.base_port) as running:
+            measured = budgets.measure(running, on_processes)
+    return measured | {(one, ROLE): count_shape(one) for one in works if one in SHAPES}
 
 
 def _show(options: argparse.Namespace) -> None:

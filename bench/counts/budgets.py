@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final, Literal
 
 from bench.counts.measure import WORKS, Counted
+from bench.counts.shapes import ROLE
 from bench.harness.workspace import ROOT
 
 FOLDER: Final = Path(__file__).parent
@@ -185,8 +186,9 @@ def load(folder: Path) -> Budgets:
 def save(budgets: Budgets, folder: Path) -> None:
     lines = [f'{_HEADER}python = "{budgets.python}"']
     for work in dict.fromkeys(work for work, _ in budgets.entries):
-        lines.append(f"\n[{work}]  # {WORKS[work].label}")
-        for role in WORKS[work].roles:
+        label = WORKS[work].label if work in WORKS else "one round of a long run"
+        lines.append(f"\n[{work}]  # {label}")
+        for role in WORKS[work].roles if work in WORKS else (ROLE,):
             budget = budgets.entries[work, role]
             reason = json.dumps(budget.reason, ensure_ascii=False)  # also a string in TOML
             lines.append(f"{role} = {{ calls = {budget.calls}, reason = {reason} }}")

@@ -5,12 +5,16 @@ from __future__ import annotations
 import json
 import os
 import signal
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from bench.counts import budgets
 from bench.counts.measure import WORKS, counted
+from bench.counts.shapes import SHAPES
+from bench.harness.workspace import ROOT
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -77,3 +81,18 @@ def test_the_budgets_are_met_and_catch_a_slowdown_of_five_percent(
     )
     assert [one.change_percent for one in findings] == [pytest.approx(5, abs=2)] * 4
     assert (leader["entries"], leader["syncs"], leader["grpc_messages"]) == (1, 1, 1)
+
+
+@pytest.mark.parametrize(
+    ("planted", "verdict"),
+    [("", 0), ("import agentnode.base.live_waits as w; w.MAX_RUNS = 0", 1)],
+    ids=["as it is", "replaying at every wait"],
+)
+def test_the_budgets_of_long_runs(planted: str, verdict: int) -> None:
+    if mismatch := budgets.load(budgets.FOLDER).mismatch():
+        pytest.skip(mismatch)  # which fails CI
+    works = ["sleep"] if planted else list(SHAPES)
+    program = f"{planted}\nimport runpy; runpy.run_module('bench.counts', run_name='__main__')"
+    argv = [sys.executable, "-c", program, "--check", *works]
+    done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert (done.returncode, "OVER BUDGET" in done.stdout) == (verdict, bool(verdict)), done

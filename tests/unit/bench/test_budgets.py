@@ -11,6 +11,7 @@ import pytest
 from bench.counts import __main__ as command
 from bench.counts import budgets
 from bench.counts.measure import WORKS
+from bench.counts.shapes import ROLE, SHAPES
 
 LEADER = ("write", "leader")
 Measured = dict[budgets.Key, dict[str, float]]
@@ -104,7 +105,7 @@ def test_the_committed_budgets_are_complete_and_match_their_functions():
     entries = budgets.load(budgets.FOLDER).entries
     assert list(entries) == [
         (work, role) for work in budgets.BUDGETED for role in WORKS[work].roles
-    ]
+    ] + [(work, ROLE) for work in SHAPES]
     for key, budget in entries.items():
         total = sum(budget.functions.values())
         assert budget.calls == pytest.approx(total, rel=0.01), f"{key} was not set with --update"
