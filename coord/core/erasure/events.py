@@ -39,8 +39,14 @@ def erase_event(ctx: Context, tables: ErasureTables, key: _Key) -> None:
     """Blank what `describe_event` has found."""
     topics = tables.mail.topics
     old = topics.messages[key]
-    new, topic = _erased(ctx, tables, old), topics.topics.edit(ctx.name(_topic_in(old)))
-    topics.messages.replace(key, new)
+    topic = topics.topics.edit(ctx.name(_topic_in(old)))
+    if is_overdue := key[1] <= topic.overdue_through:
+        topics.list_overdue(topic, -1)
+        topics.count_overdue(topic, old, -1)
+    topics.messages.replace(key, new := _erased(ctx, tables, old))
+    if is_overdue:
+        topics.count_overdue(topic, new, 1)
+        topics.list_overdue(topic, 1)
     topic.size += value_size(new) - value_size(old)
     enforce(ctx, topics, topic)
 

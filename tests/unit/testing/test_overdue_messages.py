@@ -16,6 +16,7 @@ from coord.node.metrics.pacing import Pacer
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
 from tests.support.old_rules import found_at
+from tests.support.pages import Shell
 
 pytestmark = pytest.mark.slow
 
@@ -132,3 +133,18 @@ async def test_messages_from_before_the_raise_of_the_level_are_kept(monkeypatch)
         await cluster.client.cluster.raise_level()
         await publish(cluster, 0, days=2)
         assert await kept_and_missed(cluster) == (2, 1)
+
+
+async def test_erasing_an_overdue_event_keeps_the_totals_that_a_restore_computes():
+    async with LocalCluster() as cluster:
+        client = cluster.client
+        await client.topics.subscribe("events", "s")
+        await client.queues.configure("q", events_topic="events")
+        await client.tasks.submit("q", labels={"user": "annika"}, retention_ms=20 * 86_400_000)
+        (task,) = await client.tasks.claim(["q"])
+        await client.tasks.fail(task, "broken", retryable=False)
+        await cluster.advance(days=8)
+        await Shell(client.endpoints).run("coord erase --label user=annika --yes")
+        (message,) = await client.topics.fetch("events", "s")
+        assert b"erased" in message.value
+        checked_state(cluster)
