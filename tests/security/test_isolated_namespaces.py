@@ -123,6 +123,14 @@ async def client_of(cluster: LocalCluster, user: str, *roles: str, namespace: st
     return Client(cluster.client.endpoints, credentials=Credentials(token), namespace=namespace)
 
 
+async def test_the_default_namespace_keeps_its_own_blobs(cluster: LocalCluster) -> None:
+    async with await client_of(cluster, "bob", "operator") as own:
+        await own.blobs.put("red/report", VALUE)
+        before = await own.blobs.list()
+        await cluster.client.auth.put_user("ann", ["reader@red"])
+        assert (await own.blobs.list(), await own.blobs.get("red/report")) == (before, VALUE)
+
+
 async def test_no_name_reaches_the_blobs(cluster: LocalCluster) -> None:
     async with (
         await client_of(cluster, "ops", "operator@*", namespace="red") as operator,

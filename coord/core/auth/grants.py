@@ -136,13 +136,15 @@ class Allowance:
             for namespace, allowed in parts
         ]
         own_blobs = _on_blobs(union(everywhere))
+        # Unlike keys, blobs belong to a namespace, so their names do not matter.
+        blobs = _on_blobs(union(everywhere + [_beyond(DEFAULT_NAMESPACE, one) for one in built_in]))
         built_in = [_on_keys_among(isolation.other_keys, allowed) for allowed in built_in]
         everywhere += [_beyond(DEFAULT_NAMESPACE, allowed) for allowed in built_in]
         parts = [*parts, *[(DEFAULT_NAMESPACE, allowed) for allowed in built_in]]
         self._everywhere = union(everywhere)
         self._isolated = isolation.namespaces
         self._in_isolated: Allowed = {USES_LIMITS: limits, **self._everywhere, **own_blobs}
-        self._elsewhere: Allowed = {**self._in_isolated, **_on_blobs(self._everywhere)}
+        self._elsewhere: Allowed = {**self._in_isolated, **blobs}
         self._parts: dict[str, list[Allowed]] = {}
         for namespace, allowed in parts:
             if namespace != ALL_NAMESPACES:
