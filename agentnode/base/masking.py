@@ -54,6 +54,14 @@ class Masks:
             text = text.replace(form, f"[secret {name}]")
         return text
 
+    def around_gap(self, head: str, tail: str) -> tuple[str, str]:
+        """Mask two parts of a text, and remove what may belong to a secret between them."""
+        head, tail = self.apply(head).rstrip("\ufffd"), self.apply(tail).lstrip("\ufffd")
+        sizes = [(form, size) for form, _ in self._forms for size in range(1, len(form))]
+        begun = max([size for form, size in sizes if head.endswith(form[:size])], default=0)
+        ended = max([size for form, size in sizes if tail.startswith(form[-size:])], default=0)
+        return head[: len(head) - begun], tail[ended:]
+
 
 def masked(text: str) -> str:
     """Return a text without the protected secrets."""

@@ -23,6 +23,9 @@ def stream_text(
     if names := masks.names_in(text):
         text = masks.apply(text)
         reasons.append(f"the value of {', '.join(names)} in it was masked")
+    if output.omitted:
+        head, gap, tail = output.parts()
+        text = gap.join(masks.around_gap(head, tail))
     if 0 < last_chars < len(text):
         text = text[-last_chars:]
         reasons.append(f"an exception keeps only its last {last_chars:,} characters")

@@ -52,9 +52,14 @@ class Output:
         return bytes(self._data)
 
     def __str__(self) -> str:
-        gap = b"\n[... %d bytes omitted ...]\n" % self.omitted if self.omitted else b""
-        half = self._limit // 2
-        return (self._data[:half] + gap + self._data[half:]).decode(errors="replace")
+        return "".join(self.parts())
+
+    def parts(self) -> list[str]:
+        """Return the whole text, or its beginning, a note on what was omitted, and its end."""
+        data, half = self._data, self._limit // 2
+        gap = b"\n[... %d bytes omitted ...]\n" % self.omitted
+        parts = (data[:half], gap, data[half:]) if self.omitted else (data,)
+        return [one.decode(errors="replace") for one in parts]
 
 
 class Command:

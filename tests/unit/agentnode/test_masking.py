@@ -144,3 +144,17 @@ async def test_a_spared_run_still_reads_a_secret_from_a_command(cluster):
     cluster.work(agent)
     with claiming_as_last_release():
         assert await (await job.submit()).result()
+
+
+@pytest.mark.parametrize("shift", [1, 7, 20])
+async def test_no_part_of_a_secret_remains_where_long_output_is_cut(cluster, shift):
+    agent = Agent()
+
+    @agent.task()
+    async def show(ctx: Context) -> str:
+        line = f"head -c {shift} /dev/zero; yes $SHOP_TOKEN | head -n 100000; seq {shift}"
+        return (await ctx.exec(line)).stdout_excerpt
+
+    cluster.work(agent)
+    lines = set((await (await show.submit()).result()).replace("\0", "").splitlines())
+    assert {one for one in lines if one and "omitted" not in one and not one.isdigit()} == {MASK}
