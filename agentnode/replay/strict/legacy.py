@@ -37,7 +37,7 @@ class Iterables(Reader):
     def _of_object(self, value: Any) -> Any:
         return None if id(value) in self.lists else super()._of_object(value)
 
-    def _text(self, value: Any) -> str:
+    def _text_or_list(self, value: Any) -> str:
         """The shortcuts for built-in data apply only to a value without such a list."""
         plain, usual = self._plain(value), Reader(self._application)
         return usual._text(value) if plain == usual._plain(value) else portable(encode_plain(plain))
