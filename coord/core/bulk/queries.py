@@ -59,9 +59,13 @@ class Search(NamedTuple):
         """Return whether the count at `revision` has included a run that matches now. If a change
         can make a run match, only one that has not changed since is certain to have matched."""
         of = TASK_STATES if isinstance(run, Task) else WORKFLOW_STATES
-        if self.error or self.attributes or self.ranges or self.states != of[self.action]:
+        if self.error or self.attributes or self.ranges:
             return run.mod_revision <= self.revision
-        return is_covered(self.action, self.revision, run)
+        if self.states == of[self.action]:
+            return is_covered(self.action, self.revision, run)
+        if isinstance(run, Task) and run.state is TaskState.CLAIMED:
+            return run.token <= self.revision  # the revision of its claim
+        return run.mod_revision <= self.revision
 
     def includes_time(self, unix_ms: int) -> bool:
         until_ms = self.until_unix_ms

@@ -149,6 +149,27 @@ async def test_a_task_that_begins_to_match_after_the_count_is_left_alone(
     assert (await client.bulk.run(everything)).changed == 2  # although they have changed
 
 
+async def test_running_tasks_are_cancelled_after_further_steps(cluster: LocalCluster) -> None:
+    agent = Agent(queue="q")
+
+    async def work(number: int) -> None:
+        await asyncio.sleep(0.5)
+
+    @agent.task()
+    async def run(ctx: Context) -> None:
+        for number in range(100):
+            await ctx.step(work, number)
+
+    cluster.work(agent)
+    counted = await run.submit()
+    await run.options(delay_ms=500).submit()
+    await cluster.advance(0.2)
+    plan = await cluster.client.bulk.count("cancel", TaskFilter(states=[TaskState.CLAIMED]))
+    await cluster.advance(2)
+    assert (await cluster.client.bulk.run(plan)).changed == 1
+    assert await ids_in(cluster.client, TaskState.CANCELLED) == [counted.task_id]
+
+
 async def test_a_workflow_that_begins_to_match_after_the_count_is_left_alone(
     cluster: LocalCluster,
 ) -> None:
