@@ -60,6 +60,7 @@ _Failure = TaskFailedError | WorkflowFailedError
 MAX_JOURNAL_ENTRIES: Final = 10_000  # the cluster's limit
 _MARKED: Final = "f"  # takes the place of a UUID's version in a token that has a `_type_mark`
 _ENTRIES: Final = 5  # in the parent's journal: the four calls and the signal
+_COLLECTING_ENTRIES: Final = 2  # the wait and the outcome
 _cancellations: Final[set[asyncio.Task[None]]] = set()
 
 
@@ -80,6 +81,7 @@ class ChildCall(Generic[R]):
         self._calls: Counter[str] = Counter()
         self._hedge_in_ms = kind.hedge_after_ms  # 0: no copy is due
         self._signalled = False  # and the outcome has not been read since
+        self._is_unawaited = False  # it was only started, and may never be collected
         self._is_waiting = False  # or the last wait has ended without returning
         self._result: bytes | None = None
         self._failure: Exception | None = None  # for the next `result`
@@ -100,6 +102,9 @@ class ChildCall(Generic[R]):
                 " suspend: use ctx.call and ctx.start in the handler, outside the step"
             )
         self._run.journal.children += 1
+        if self._blocks is None:
+            self._is_unawaited = True
+            self._run.journal.unawaited += 1
         await self._create(origin)
         if not self.kind.hedge_after_ms:  # two copies would say everything twice
             chat.mark(self._run, "child", signal=self.kind.signal(self.ids[0]))
@@ -280,6 +285,8 @@ class ChildCall(Generic[R]):
             self.ids += [copy] if copy else []
 
     async def _wait(self, timeout_ms: int | None, keep_concurrency: bool) -> None:
+        self._run.journal.unawaited -= self._is_unawaited
+        self._is_unawaited = False
         if self._has_unobserved_signal():
             return
         options: WaitOptions = {
@@ -322,11 +329,12 @@ class ChildCall(Generic[R]):
         gather are all counted before its first child starts."""
         journal, limit = self._run.journal, MAX_JOURNAL_ENTRIES
         needed = journal.other_entries + _ENTRIES * journal.children
+        needed -= _COLLECTING_ENTRIES * journal.unawaited
         if needed > limit and not self._run.is_spared:
             raise PermanentError(
                 f"child {self.kind.name!r} was not started, because the task's journal would need"
                 f" {needed:,} entries and holds at most {limit:,}. The task has called"
-                f" {journal.children:,} children, which take {_ENTRIES} entries each. Use a"
+                f" {journal.children:,} children, which take up to {_ENTRIES} entries each. Use a"
                 " workflow's map, divide the calls among several children, or call ctx.restart"
             )
 

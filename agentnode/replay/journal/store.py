@@ -69,6 +69,7 @@ class Journal:
         self.length_read = self._position = self.inherited
         self.writes = 0  # how many were asked for
         self.children = 0  # those that the handler has called so far
+        self.unawaited = 0  # those among them that it has only started
         self.other_entries = 0  # at least so many that count toward the limit are not about them
         self.inputs = Recorder()
 

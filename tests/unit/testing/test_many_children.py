@@ -231,3 +231,25 @@ async def measures(ctx: Context, lengths: list[int]) -> list[int]:
 async def test_results_that_do_not_fit_one_response_are_collected(cluster):
     lengths = [*range(900_000, 900_020, 2), 2_000_000, 2]
     assert await (await measures.submit(lengths)).result(timeout_ms=600_000) == lengths
+
+
+async def test_children_that_are_never_awaited_need_fewer_entries(cluster, monkeypatch):
+    monkeypatch.setattr(child_calls, "MAX_JOURNAL_ENTRIES", 60)
+    agent = Agent(queue="q")
+
+    @agent.task()
+    async def tool(number: int) -> None: ...
+
+    @agent.task()
+    async def start_all(ctx: Context, awaits: bool) -> int:
+        for number in range(100):
+            try:
+                child = await ctx.start(tool, number)
+            except PermanentError:
+                return number
+            if awaits:
+                await child.result()
+        return 100
+
+    cluster.work(agent)
+    assert [await (await start_all.submit(one)).result() for one in (False, True)] == [20, 12]
