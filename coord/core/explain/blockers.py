@@ -309,4 +309,5 @@ def behind(ahead: int) -> str:
 def has_free_slot(state: State, session_id: int) -> bool:
     """Return whether a worker has fewer tasks than slots, or has not declared its slots."""
     session = state.sessions[session_id]
-    return not session.slots or len(held_by(session, TASK)) < session.slots
+    busy = len(held_by(session, TASK)) - state.task_tables.live_waits.in_session(session_id)
+    return not session.slots or busy < session.slots

@@ -16,24 +16,32 @@ _WOKEN_PER_MESSAGE: Final = 64  # the other receivers look when they suspend
 
 
 class LiveWaits:
-    """The number of leases with a wait, and the tasks among them that wait for each mailbox."""
+    """The number of live waits in each session, and the tasks that wait for each mailbox."""
 
-    __slots__ = ("by_mailbox", "count")
+    __slots__ = ("_by_session", "by_mailbox")
 
     def __init__(self) -> None:
-        self.count = 0
+        self._by_session: dict[int, int] = {}
         self.by_mailbox: ShardedDict[Name, Serials] = ShardedDict()
 
-    def add(self, task: Task, wait: Wait) -> list[Name]:
+    def __bool__(self) -> bool:
+        return bool(self._by_session)
+
+    def in_session(self, session_id: int) -> int:
+        """Return how many of a worker's tasks wait, and so take no slot."""
+        return self._by_session.get(session_id, 0)
+
+    def add(self, task: Task, session_id: int, wait: Wait) -> list[Name]:
         """Index a wait, and return its mailboxes."""
-        self.count += 1
+        self._by_session[session_id] = self.in_session(session_id) + 1
         for name in (names := _mailboxes(task, wait)):
             self.by_mailbox.put(name, with_serial(self.by_mailbox.get(name) or (), task.serial))
         return names
 
-    def remove(self, task: Task, wait: Wait) -> None:
+    def remove(self, task: Task, session_id: int, wait: Wait) -> None:
         """Undo `add`."""
-        self.count -= 1
+        if left := self._by_session.pop(session_id) - 1:
+            self._by_session[session_id] = left
         for name in _mailboxes(task, wait):
             if not len(without_serial(self.by_mailbox[name], task.serial)):
                 self.by_mailbox.discard(name)
@@ -45,7 +53,7 @@ class LiveWaits:
 
     def announce_pause(self, ctx: Context) -> None:
         """Have the nodes check all live waits, because a queue or a workflow was paused."""
-        if self.count:
+        if self:
             ctx.announce(EventKind.TASK_PAUSE_CHANGED, "")
 
 

@@ -70,7 +70,7 @@ def _restore_leases(tables: TaskTables, claimed: list[Task]) -> None:
             known_session(tables.sessions, task.lease.session_id)
             tables.sessions.hold(task.lease.session_id, TASK, task.serial)
             if task.lease.wait is not None:
-                tables.live_waits.add(task, task.lease.wait)
+                tables.live_waits.add(task, task.lease.session_id, task.lease.wait)
             if task.needs is not None:
                 ready, session_id = tables.queues[task.queue].ready, task.lease.session_id
                 needs = with_costs(task.needs, reserved_limits(task))

@@ -276,7 +276,7 @@ def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
         tables.recorder.lease_ended(task, lease)
     queue.claimed.remove(task.serial)
     if lease.wait is not None:
-        tables.live_waits.remove(task, lease.wait)
+        tables.live_waits.remove(task, lease.session_id, lease.wait)
     tables.sessions.let_go(lease.session_id, TASK, task.serial)
     if task.needs is not None:
         queue.keyed.leave(task.type, task.needs, task.serial, runs=True)

@@ -131,7 +131,7 @@ class LeaseWatch:
 
     def _is_drained(self, session_id: str) -> bool:
         tables = self._state().task_tables
-        if not (tables.live_waits.count and session_id.isdecimal()):
+        if not (tables.live_waits and session_id.isdecimal()):
             return False
         worker = tables.scheduling.workers.get(int(session_id))
         return worker is not None and worker.draining
@@ -153,7 +153,7 @@ class LeaseWatch:
         if watches.get(key, paused) != paused:
             watches[key] = paused
             tell(Pause(task_id, token, paused))
-        if lost is None and state.task_tables.live_waits.count:
+        if lost is None and state.task_tables.live_waits:
             task = state.tasks.get(serial_of(task_id))
             if task and task.token == token and task.lease and (wait := task.lease.wait):
                 tell(

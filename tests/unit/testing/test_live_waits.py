@@ -337,3 +337,44 @@ async def test_a_run_is_kept_alive_once_its_journal_is_long():
         workers._fleet.processes[0]._worker._live_waits.min_entries = live_waits.MIN_ENTRIES
         assert await (await run.submit("sleep", 40)).result() == 40
         assert log.count("start") == 10  # the first, and one after each of nine sleeps
+
+
+async def test_a_late_report_of_progress_starts_no_timeout_during_a_wait():
+    agent = Agent(queue="q")
+
+    @agent.task(max_attempts=1, progress_timeout_ms=300)
+    async def run(ctx: Context) -> int:
+        for number in range(3):
+            ctx.report_progress(number / 3)
+            await ctx.sleep(900)
+        return 1
+
+    async with checked_cluster(keep_alive=True) as cluster:
+        cluster.work(agent)
+        assert await (await run.submit()).result() == 1
+
+
+async def test_a_worker_with_a_waiting_run_still_reserves_for_a_costly_task():
+    agent, other = Agent(queue="a"), Agent(queue="b")
+
+    @agent.task()
+    async def poll(ctx: Context) -> None:
+        for _ in range(200):
+            await ctx.sleep(500)
+
+    @agent.task(limits={"l": 4}, priority=100)
+    async def costly() -> None: ...
+
+    @other.task(limits={"l": 1})
+    async def cheap(seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async with checked_cluster(keep_alive=True) as cluster:
+        await cluster.client.limits.set("l", slots=4)
+        cluster.work(agent, slots=1)
+        cluster.work(other, slots=8, name="other")
+        await poll.submit()
+        for number in range(60):
+            await cheap.submit(1 + number % 7 * 0.13)
+        await cluster.advance(1)
+        await (await costly.submit()).result(timeout_ms=3_000)

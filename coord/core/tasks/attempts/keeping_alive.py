@@ -54,16 +54,17 @@ def _keeps_turn(tables: TaskTables, task: Task, needs: Needs) -> bool:
 def begin(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wait) -> None:
     """Begin a live wait, or replace one. `task` comes from `edit`."""
     if lease.wait is not None:
-        tables.live_waits.remove(task, lease.wait)
+        tables.live_waits.remove(task, lease.session_id, lease.wait)
     lease.wait = wait
-    tables.mail.news += tables.live_waits.add(task, wait)  # they may already have messages
+    mailboxes = tables.live_waits.add(task, lease.session_id, wait)
+    tables.mail.news += mailboxes  # they may already have messages
     _start_timeouts(ctx, task, lease, ctx.now_ms + _LONGEST_MS)
 
 
 def end(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> None:
     """End a live wait, because the handler continues."""
     assert lease.wait is not None
-    tables.live_waits.remove(task, lease.wait)
+    tables.live_waits.remove(task, lease.session_id, lease.wait)
     lease.wait = None
     _start_timeouts(ctx, task, lease, ctx.now_ms)
 

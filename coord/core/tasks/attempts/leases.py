@@ -110,14 +110,17 @@ def not_held(task: Task, token: int) -> Rejected:
 
 
 def note_progress(ctx: Context, task: Task, lease: Lease) -> None:
-    """Restart the progress timeout of a lease. The caller arms the task."""
-    if lease.progress_due_at_ms:
+    """Restart the progress timeout of a lease, unless a live wait has stopped it. The caller arms
+    the task."""
+    if lease.progress_due_at_ms and lease.wait is None:
         lease.progress_due_at_ms = ctx.now_ms + task.options.progress_timeout_ms
 
 
 def postpone_timeouts(ctx: Context, task: Task, lease: Lease, paused_ms: int) -> None:
     """Exclude a pause from an attempt's timeouts. Neither moves further away than its full length
     plus one lease, so time cannot be saved up. The caller arms the task."""
+    if lease.wait is not None:  # they start again after a live wait
+        return
     options, from_ms = task.options, ctx.now_ms + lease.ttl_ms
     if due_ms := lease.attempt_ends_at_ms:
         lease.attempt_ends_at_ms = min(due_ms + paused_ms, from_ms + options.attempt_timeout_ms)

@@ -225,7 +225,7 @@ class _Match:
             position,
             session_id,
             free=guest.claim.command.max_tasks,
-            busy=len(held_by(session, TASK)),
+            busy=len(held_by(session, TASK)) - tables.live_waits.in_session(session_id),
             slots=session.slots,
             weight=weight_of(worker, session.labels),
         )

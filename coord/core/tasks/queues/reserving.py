@@ -328,7 +328,8 @@ class Reservations:
             if not self._spend(1):
                 return
             session = sessions.sessions[session_id]
-            is_free = len(held_by(session, TASK)) + len(session.stuck) < session.slots
+            busy = len(held_by(session, TASK)) - self._tables.live_waits.in_session(session_id)
+            is_free = busy + len(session.stuck) < session.slots
             if (is_free or session is asking) and could_take(self._scheduling, session_id, one.key):
                 yield session_id
 
