@@ -63,7 +63,8 @@ async def test_json_lines_keep_their_digits(cluster, coord, tmp_path, amount):
 
 
 @pytest.mark.parametrize(
-    ("name", "written"), [("f.json", AMOUNT), ("f.yaml", AMOUNT), ("f.yaml", f"+0{AMOUNT}e0")]
+    ("name", "written"),
+    [("f.json", AMOUNT), ("f.yaml", AMOUNT), ("f.yaml", f"!!float +0{AMOUNT}e0")],
 )
 async def test_a_workflow_keeps_the_digits_of_its_file_and_input(
     cluster, coord, tmp_path, name, written

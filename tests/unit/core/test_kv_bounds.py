@@ -96,9 +96,9 @@ AT_THE_LIMIT: dict[str, tuple[Command, Command]] = {
         txn(some(40, limit=ROWS - 1, sort_target=SortTarget.MOD)),
         txn(some(40, limit=ROWS, sort_target=SortTarget.MOD)),
     ),
-    "a descending range is walked whole": (
-        txn(some(ROWS, limit=1, sort_order=SortOrder.DESCEND)),
-        txn(some(ROWS + 1, limit=1, sort_order=SortOrder.DESCEND)),
+    "a limit bounds a descending range": (
+        txn(some(40, limit=ROWS, sort_order=SortOrder.DESCEND)),
+        txn(some(40, limit=ROWS + 1, sort_order=SortOrder.DESCEND)),
     ),
     "a filtered range is walked whole": (
         txn(some(ROWS, limit=1, min_mod_revision=1_000)),
@@ -135,6 +135,11 @@ def test_rows(name: str) -> None:
 @pytest.mark.parametrize("name", AT_THE_LIMIT)
 def test_level_0_carries_out_what_it_always_did(name: str) -> None:
     assert not isinstance(do(stored(level=0), AT_THE_LIMIT[name][1]), Rejected)
+
+
+def test_level_14_walks_a_descending_range_whole() -> None:
+    last = txn(some(ROWS + 1, limit=1, sort_order=SortOrder.DESCEND))
+    assert_refused(stored(level=14), last, "max_txn_rows", ROWS)
 
 
 def test_counting_costs_one_row_whatever_it_counts() -> None:

@@ -48,7 +48,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "signal-is-taken-twice",
-        "coord/core/waits/commands.py",
+        "coord/core/journal/state.py",
         "signals.unread[name].popleft()",
         "signals.unread[name].rotate()",
         _MODEL,
