@@ -65,9 +65,10 @@ class Prefix:
         raise FailedPreconditionError(
             f"keys that start with {self.plain + keys!r} are outside namespace "
             f"{namespace_prefix(client._core)[:-1]!r}, where the default prefix is now {home!r}. "
-            f"To keep using them, pass prefix={self.plain!r} to the adapter. To move them, run "
-            f"{cited('coord kv move', selection)} in this namespace. If they belong to another "
-            f"tenant, pass prefix={home!r}",
+            f"If they belong to another tenant, pass prefix={home!r} to the adapter. If they are "
+            f"yours, move them: run {cited('coord kv move', selection)} in this namespace. Or keep "
+            f"them in place: pass prefix={self.plain!r}, and use the namespace that wrote them, "
+            "because no other can read their large values",
             "THREAD_OUTSIDE_NAMESPACE",
         )
 

@@ -102,7 +102,7 @@ async def test_a_thread_under_the_former_default_never_looks_empty(add, remedy):
         await add(acme.client, "a", prefix=FORMER[add])
         with pytest.raises(FailedPreconditionError) as stop:
             await add(acme.client, "b")
-        old, new = re.findall(r"prefix='(.*?)'", str(stop.value))
+        new, old = re.findall(r"prefix='(.*?)'", str(stop.value))
         if remedy == "keep":
             assert await add(acme.client, "b", prefix=old) == ["a", "b"]
         elif remedy == "leave":
@@ -112,6 +112,34 @@ async def test_a_thread_under_the_former_default_never_looks_empty(add, remedy):
             await acme.coord(advised if remedy == "move" else f"kv move {old}")
             assert await add(acme.client, "b") == ["a", "b"]
             assert [one for one in await names_of(acme) if not one.startswith(new)] == []
+
+
+@pytest.mark.parametrize("add", [saver, session])
+@pytest.mark.parametrize("moves_all", [False, True])
+async def test_a_move_takes_the_blobs_from_the_default_namespace(add, moves_all, monkeypatch):
+    async with tenants() as (acme, _):
+        default = acme.cluster.client
+        await add(default, "a")
+        await default.blobs.put(unrelated := f"{FORMER[add]}file", b"v")
+        with pytest.raises(FailedPreconditionError) as stop:
+            await add(acme.client, "b")
+        advised = re.search(r"`coord (.*?)`", str(stop.value))[1]
+        with monkeypatch.context() as patch:
+            patch.setenv("COORD_NAMESPACE", "acme")
+            await acme.coord(f"kv move {FORMER[add]}" if moves_all else advised)
+        assert await add(acme.client, "b") == ["a", "b"]
+        assert [one.name for one in await default.blobs.list()] == [unrelated]
+
+
+@pytest.mark.parametrize("add", [saver, session])
+async def test_a_move_refuses_a_thread_whose_blobs_are_in_another_namespace(add):
+    async with tenants() as (acme, globex):
+        await add(globex.client, "a", prefix=FORMER[add])
+        before = await names_of(acme)
+        with pytest.raises(FailedPreconditionError, match="nothing was moved"):
+            await acme.coord(f"kv move {FORMER[add]}")
+        assert await names_of(acme) == before
+        assert await add(globex.client, "b", prefix=FORMER[add]) == ["a", "b"]
 
 
 async def test_listings_and_erasure_do_not_miss_such_a_thread():

@@ -29,7 +29,7 @@ from coord.client import (
     WatchEvent,
 )
 from coord.client.keys.confinement import namespace_prefix
-from coord.client.keys.moving import move_into_namespace
+from coord.client.keys.moving import DefaultNamespaceOrigin, move_into_namespace
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 from coord.integrations.keys import thread_prefixes
@@ -266,10 +266,11 @@ async def move(
     chosen = [*(prefixes or ()), *[key for one in thread or () for key in thread_prefixes(one)]]
     if not chosen or not all(chosen):
         raise CommandError("specify what to move: a PREFIX that is not empty, or --thread", USAGE)
-    async with cli.client() as client:
+    origin = DefaultNamespaceOrigin(cli.origin.base, cli.origin.path, cli.origin.token)
+    async with cli.client(credentials=origin) as default, cli.client() as client:
         if not namespace_prefix(client._core):
             raise CommandError("specify the namespace to move into, with --namespace", USAGE)
-        keys, blobs = await move_into_namespace(client, chosen)
+        keys, blobs = await move_into_namespace(client, default, chosen)
     if cli.out.is_json:
         cli.out.json({"keys": keys, "blobs": blobs})
     else:

@@ -1,5 +1,6 @@
-"""Moves keys into a namespace, by putting `NAMESPACE/` before their names. Blobs are already in
-one, but those of threads and sessions are renamed too, because adapters find them by their prefix.
+"""Moves keys into a namespace, by putting `NAMESPACE/` before their names. The blobs of threads and
+sessions are renamed too, because adapters find them by their prefix. A blob belongs to the
+namespace of its writer, so those of the default namespace also change their namespace.
 
 Blobs are copied first and deleted last, and each key moves in a transaction. An interrupted move
 therefore loses nothing, and repeating it finishes it."""
@@ -9,8 +10,9 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing
+from dataclasses import replace
 from typing import Any, Final
 
 import msgpack
@@ -18,6 +20,7 @@ import msgpack
 from coord.client import Client, Compare, Delete, FailedPreconditionError, KeyValue, Put, prefix_end
 from coord.client.keys.confinement import namespace_prefix, unconfined
 from coord.common.threads import LANGGRAPH, SESSION, thread_of
+from coord.security.credentials import Credentials, Origin
 
 _PAGE_KEYS: Final = 100
 _BATCH_BYTES: Final = 1024 * 1024
@@ -26,19 +29,34 @@ _OF_THREAD: Final = re.compile(r"/(blob/[0-9a-f]{32}|[0-9a-f]{16})/[0-9a-f]{32}"
 _SWEPT: Final = f"{LANGGRAPH}/swept".encode()  # each prefix of a saver has its own
 
 
-async def move_into_namespace(client: Client, prefixes: Sequence[str]) -> tuple[int, int]:
-    """Move everything with these prefixes, and return the numbers of keys and blobs. Raises
-    FailedPreconditionError instead of overwriting anything."""
+class DefaultNamespaceOrigin(Origin):
+    """Credentials for the default namespace, even if their file or COORD_NAMESPACE names one."""
+
+    def read(self) -> Credentials:
+        return replace(super().read(), namespace="")
+
+
+async def move_into_namespace(
+    client: Client, default: Client, prefixes: Sequence[str]
+) -> tuple[int, int]:
+    """Move everything with these prefixes, and return the numbers of keys and blobs. `default` is
+    a client of the default namespace. Raises FailedPreconditionError instead of overwriting
+    anything, or separating a key from its blob."""
     home = namespace_prefix(client._core)
     for prefix in prefixes:
         if home.startswith(prefix) or prefix.startswith(home):
             raise ValueError(f"the prefix {prefix!r} overlaps with the namespace's own, {home!r}")
     with unconfined():
-        listed = [one for prefix in prefixes for one in await client.blobs.list(prefix)]
-        blobs = {one.name for one in listed if _OF_THREAD(one.name)}
-        await _check_free(client, home, prefixes, blobs)
-        for name in blobs:
-            await client.blobs.put(home + name, client.blobs.stream(name))
+        blobs = {
+            one.name: source
+            for source in (default, client)
+            for prefix in prefixes
+            for one in await source.blobs.list(prefix)
+            if _OF_THREAD(one.name)
+        }
+        await _check(client, home, prefixes, blobs)
+        for name, source in blobs.items():
+            await client.blobs.put(home + name, source.blobs.stream(name))
         moved = 0
         async for batch in _a2a_tasks(client, prefixes):
             moved += await _move(client, home, batch, blobs)
@@ -47,21 +65,38 @@ async def move_into_namespace(client: Client, prefixes: Sequence[str]) -> tuple[
                 async for batch in _batches(client, prefix):
                     due = [one for one in batch if (b"/head/" in one.key) == are_heads]
                     moved += await _move(client, home, due, blobs)
-        for name in blobs:
-            await client.blobs.delete(name)
+        for name, source in blobs.items():
+            await source.blobs.delete(name)
     return moved, len(blobs)
 
 
-async def _check_free(client: Client, home: str, prefixes: Sequence[str], blobs: set[str]) -> None:
+async def _check(
+    client: Client, home: str, prefixes: Sequence[str], blobs: Mapping[str, Client]
+) -> None:
+    """Raise if a new name is taken, or if a key refers to a blob that would stay behind."""
+
+    def required(name: str) -> str:
+        if name not in blobs and _OF_THREAD(name):
+            raise FailedPreconditionError(
+                f"nothing was moved, because a key refers to the blob {name!r}, which the "
+                f"selection does not contain in namespace {home[:-1]!r} or in the default one. "
+                "Its thread may belong to another tenant: select only your own, with --thread",
+                "MOVE_CONFLICT",
+            )
+        return name
+
     for prefix in prefixes:
         async for batch in _batches(client, prefix):
+            for one in batch:
+                _with_blob_names(one, required)
             targets = [home.encode() + one.key for one in batch]
             if not (await client.kv.txn([Compare.missing(one) for one in targets])).succeeded:
                 taken = [one for one in targets if await client.kv.get(one)]
                 raise _taken("key", (taken or targets)[0].decode(errors="backslashreplace"))
         for blob in await client.blobs.list(home + prefix):
             name = blob.name.removeprefix(home)
-            if name in blobs and await _digest(client, name) != await _digest(client, blob.name):
+            source = blobs.get(name)
+            if source and await _digest(source, name) != await _digest(client, blob.name):
                 raise _taken("blob", blob.name)
 
 
@@ -107,13 +142,14 @@ async def _a2a_tasks(client: Client, prefixes: Sequence[str]) -> AsyncIterator[l
                     yield [one for one in (task, *data, *event) if one.key.startswith(starts)]
 
 
-async def _move(client: Client, home: str, batch: list[KeyValue], blobs: set[str]) -> int:
+async def _move(client: Client, home: str, batch: list[KeyValue], blobs: Collection[str]) -> int:
     conditions: list[Compare] = []
     changes: list[Put | Delete] = []
     for one in batch:
         target = home.encode() + one.key
         conditions += Compare.mod_revision(one.key, "=", one.mod_revision), Compare.missing(target)
-        changes += Put(target, _value_after(one, home, blobs), one.lease), Delete(one.key)
+        value = _with_blob_names(one, lambda name: home + name if name in blobs else name)
+        changes += Put(target, value, one.lease), Delete(one.key)
     if batch and not (await client.kv.txn(conditions, changes)).succeeded:
         raise FailedPreconditionError(
             "keys changed during the move: stop the programs that write them, and move them again",
@@ -122,22 +158,24 @@ async def _move(client: Client, home: str, batch: list[KeyValue], blobs: set[str
     return len(batch)
 
 
-def _value_after(entry: KeyValue, home: str, blobs: Collection[str]) -> bytes:
-    """The values of threads and sessions contain the names of their blobs."""
+def _with_blob_names(entry: KeyValue, rename: Callable[[str], str]) -> bytes:
+    """Return the value of a key, with `rename` applied to each string that may name a blob. Only
+    the values of threads and sessions have any."""
 
     def renamed(part: Any) -> Any:
         if isinstance(part, list):
             return [renamed(one) for one in part]
         if isinstance(part, dict):
             return {name: renamed(one) for name, one in part.items()}
-        return home + part if isinstance(part, str) and part in blobs else part
+        return rename(part) if isinstance(part, str) else part
 
     thread = thread_of(entry.key, entry.value)
     adapter = thread.adapter if thread else SESSION if b"/done/" in entry.key else ""
     try:
         if adapter == SESSION and entry.value.startswith(b'"'):
-            if (name := json.loads(entry.value)) in blobs:
-                return json.dumps(home + name).encode()
+            name = json.loads(entry.value)
+            if (new := rename(name)) != name:
+                return json.dumps(new).encode()
         elif adapter == LANGGRAPH and b"/blob/" in entry.value:
             return bytes(msgpack.packb(renamed(msgpack.unpackb(entry.value))))
     except ValueError:  # an application's own key that only looks like one of those
