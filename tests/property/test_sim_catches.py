@@ -20,7 +20,7 @@ from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
 from coord.core.base.names import Name
 from coord.core.batch import Applied, Batch
 from coord.core.journal import commands as journal
-from coord.core.journal.state import Entry, EntryState, Journal, JournalTables
+from coord.core.journal.state import Entry, EntryState, JournalTables
 from coord.core.locks import commands as locks
 from coord.core.locks.state import LockTables
 from coord.core.scheduling import admission
@@ -372,11 +372,11 @@ def steps_are_not_kept(patch: pytest.MonkeyPatch) -> None:
 def signals_are_taken_again(patch: pytest.MonkeyPatch) -> None:
     """A signal that has ended a wait stays for the next one."""
 
-    def look(ctx: Any, tables: JournalTables, task: Any, index: Journal, number: int) -> Any:
+    def look(ctx: Any, tables: JournalTables, task: Any, number: int) -> Any:
         entry = tables.entries[task.serial, number]
         return entry.signal, entry.outcome
 
-    patch.setattr(waits, "_take", look)
+    patch.setattr(waits, "take_signal", look)
 
 
 def revocations_are_forgotten(patch: pytest.MonkeyPatch) -> None:
