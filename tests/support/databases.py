@@ -70,6 +70,12 @@ class Database:
         return sorted(task for (task,) in rows)
 
     def close(self) -> None:
+        """A cancelled transaction's thread may still be rolling back, and `dispose` would leave
+        its connection open."""
+        deadline = time.monotonic() + 30
+        while self.engine.pool.checkedout():
+            assert time.monotonic() < deadline, "a connection was never returned to the pool"
+            time.sleep(0.01)
         self.engine.dispose()
         self._observer.dispose()
 
