@@ -331,6 +331,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "bench.apps": ("agentnode", "coord.client", "coord.integrations"),
     # ... and what is measured in the node's process, or of its parts.
     "bench.bounds": ("coord.core", "coord.node.codec"),
+    "bench.counts.shapes": ("coord.testing",),
     "bench.profiling.bytes_per_object": ("coord.core", "coord.storage.values"),
     "bench.profiling.lock_queue": ("agentnode", "coord.testing"),
     "bench.profiling.release_wake": ("coord.client", "coord.localcluster"),
