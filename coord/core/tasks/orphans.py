@@ -13,7 +13,7 @@ from coord.core.tasks.holding import is_new_gang
 from coord.core.tasks.queues.exclusion import release_key
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_in_line, leave_line
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import Task, is_cleanup_unit
 from coord.core.tasks.tables import TaskTables
 
 
@@ -21,7 +21,7 @@ def owner_of(tables: TaskTables, task: Task) -> int:
     """Return the task or workflow with which a task pauses, or 0. Cleanups, compensations and the
     handlers of workflows have none."""
     if task.flow is not None:
-        return task.flow.workflow if task.flow.unit >= 0 else 0
+        return 0 if is_cleanup_unit(task.flow.unit) else task.flow.workflow
     link = tables.family.links.get(task.serial)
     return link.parent if link is not None and link.called else 0
 

@@ -128,14 +128,31 @@ class ReleasePin(NamedTuple):
 
 
 class FlowPlace(NamedTuple):
-    """The place of a task in a workflow: the serial of the workflow, the place of the node, and
-    which of the tasks of the node it is: 0, or the number within a map. One that compensates has
-    the complement of that number, which is negative. The handlers of a workflow that has ended
-    have the node -1 and a negative number."""
+    """The place of a task in a workflow.
+
+    `workflow` is the workflow's serial, and `node` the node's position in the graph, or -1 for an
+    `on_failure` or `on_exit` handler. `unit` identifies the task within its node: it is 0, the
+    task's number within a map, or a `cleanup_unit`."""
 
     workflow: int
     node: int
     unit: int
+
+
+def cleanup_unit(number: int) -> int:
+    """Return the `unit` of a cleanup: the task that compensates task `number` of its node, or the
+    workflow's handler with that number. It is stored as the complement, which is negative."""
+    return ~number
+
+
+def is_cleanup_unit(unit: int) -> bool:
+    """Return whether a `unit` is that of a compensation or of a workflow's handler."""
+    return unit < 0
+
+
+def number_of_unit(unit: int) -> int:
+    """Return the number in a `unit`, whether or not it is that of a cleanup."""
+    return ~unit if unit < 0 else unit
 
 
 UNKNOWN_ATTEMPT: Final = LastAttempt("", 0, 0, None)

@@ -6,7 +6,7 @@ from coord.common.records import NamedTuple
 from coord.core.base.invariants import invariant
 from coord.core.base.lines import Lines
 from coord.core.state import State
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import Task, is_cleanup_unit
 from coord.core.workflows.definitions.graph import NEEDED, needed_of
 from coord.core.workflows.definitions.model import Child, Wait, digests_of
 from coord.core.workflows.evaluation.activation import DEFAULT_WINDOW
@@ -143,7 +143,9 @@ def _check_node(
     invariant((armed or 0) == node.due_ms, "timer of a node", (where, armed))
     invariant(node.state is NodeState.OPEN or not node.due_ms, "only open nodes wait", where)
     if spec.map is not None and node.tasks is not None:
-        units = sorted([task.serial for task in tasks if task.flow and task.flow.unit >= 0])
+        units = sorted(
+            [task.serial for task in tasks if task.flow and not is_cleanup_unit(task.flow.unit)]
+        )
         made = [serial for serial in node.tasks if serial in state.tasks]
         invariant(made == units, "tasks of a map", (where, units))
         counted = node.done + node.failed <= node.next <= node.total

@@ -23,6 +23,7 @@ from coord.core.tasks.declared.options import (
     open_options,
 )
 from coord.core.tasks.declared.records import TaskType
+from coord.core.tasks.records import is_cleanup_unit, number_of_unit
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.data.inputs import Input, input_of, input_of_unit, result_to_undo
@@ -155,8 +156,9 @@ def _sources(
 
 def _input(level: int, tables: FlowTables, workflow: Workflow, unit: Unit) -> Input:
     place, node, number = unit
-    if number < 0:
-        return Input(result_to_undo(tables, workflow, place, node, ~number) or b"", is_value=True)
+    if is_cleanup_unit(number):
+        result = result_to_undo(tables, workflow, place, node, number_of_unit(number))
+        return Input(result or b"", is_value=True)
     if tables.graph(workflow).nodes[place].map is None:
         return input_of(tables, workflow, place, node, level)
     return input_of_unit(tables, workflow, place, number, lambda _: b"null")

@@ -12,7 +12,7 @@ from coord.core.base.context import Context
 from coord.core.base.levels import READERS_FAIL_LEVEL
 from coord.core.base.values import Ref, Value, key_of
 from coord.core.tasks.boards import BOARD_CALL
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import Task, is_cleanup_unit
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import MAX_INPUT_RESULTS, Before, Input, input_of_task
 from coord.core.workflows.data.json_text import value_at
@@ -31,7 +31,7 @@ def digest_of_input(ctx: Context, tables: FlowTables, task: Task) -> bytes:
     compensates, handles the end of its workflow, takes too many results, or has lost one."""
     assert task.flow is not None
     serial, place, unit = task.flow
-    if unit < 0:
+    if is_cleanup_unit(unit):
         return b""
     workflow = tables.workflows[serial]
     if ctx.level >= READERS_FAIL_LEVEL and (

@@ -24,7 +24,7 @@ from coord.common.records import NamedTuple
 from coord.core.base.levels import LOOP_ARGUMENTS_LEVEL
 from coord.core.base.values import Read, Value, size_of
 from coord.core.state import State
-from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.records import Task, is_cleanup_unit, number_of_unit, serial_of
 from coord.core.workflows.data.conditions import fact_of
 from coord.core.workflows.data.results import (
     ItemRow,
@@ -197,7 +197,7 @@ def as_first_handed_out(tables: FlowTables, task: Task) -> FlowNode | None:
     assert task.flow is not None
     serial, place, unit = task.flow
     node = tables.nodes.get((serial, place))
-    if node is None or unit < 0 or node.iteration <= 1 or node.task == task.serial:
+    if node is None or is_cleanup_unit(unit) or node.iteration <= 1 or node.task == task.serial:
         return node
     workflow = tables.workflows[serial]
     if place in tables.graph(workflow).children or len(workflow.made) > _MAX_SEARCHED:
@@ -215,8 +215,8 @@ def input_of_task(
     assert task.flow is not None
     serial, place, unit = task.flow
     workflow, node = tables.workflows[serial], node or tables.nodes[serial, place]
-    if unit < 0:
-        return _value(result_to_undo(tables, workflow, place, node, ~unit))
+    if is_cleanup_unit(unit):
+        return _value(result_to_undo(tables, workflow, place, node, number_of_unit(unit)))
     if tables.graph(workflow).nodes[place].map is None:
         return input_of(tables, workflow, place, node, level)
     return input_of_unit(tables, workflow, place, unit, read)
@@ -272,12 +272,13 @@ def input_size(tables: FlowTables, task: Task, level: int) -> int:
     workflow = tables.workflows[serial]
     graph = tables.graph(workflow)
     spec = graph.nodes[place]
-    if workflow.inputs and unit >= 0 and tables.nodes[serial, place].iteration <= 1:
+    is_work = not is_cleanup_unit(unit)
+    if workflow.inputs and is_work and tables.nodes[serial, place].iteration <= 1:
         given = dict(workflow.inputs).get(spec.name)
         if given is not None:
             return size_of(given)
     is_plain = spec.loop is None and not spec.input
-    if unit >= 0 and is_plain and spec.map is None and spec.args is None and spec.after:
+    if is_work and is_plain and spec.map is None and spec.args is None and spec.after:
         node = tables.nodes.get((serial, graph.places[spec.after[0].node]))
         if len(spec.after) > 1 or node is None or node.tasks is not None or node.tail != NO_NODE:
             return MAX_INPUT_BYTES
@@ -285,7 +286,7 @@ def input_size(tables: FlowTables, task: Task, level: int) -> int:
             return results_size(node.results)
         before = tables.tasks.tasks.get(node.task)
         return 0 if before is None else size_of(before.result)
-    if unit >= 0 and spec.input and not _is_value(tables, workflow, spec.input):
+    if is_work and spec.input and not _is_value(tables, workflow, spec.input):
         size = _most_in_parts(tables, workflow, place, unit)
         node = tables.nodes[serial, place]
         if level >= LOOP_ARGUMENTS_LEVEL and node.iteration > 1:

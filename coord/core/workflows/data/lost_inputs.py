@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from coord.core.base.context import Context
 from coord.core.base.levels import READERS_FAIL_LEVEL
 from coord.core.base.refusal import Rejected
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import Task, is_cleanup_unit, number_of_unit
 from coord.core.tasks.spec import PayloadForm, TaskSpec
 from coord.core.workflows.data.inputs import ended_before, split_arguments
 from coord.core.workflows.data.lost_results import is_known_lost, is_task_deleted
@@ -50,9 +50,10 @@ def check_task_input(
     if is_handler(task):
         return _check_workflow_input(workflow)
     node = tables.nodes[serial, place]
-    if unit >= 0:
+    if not is_cleanup_unit(unit):
         return _check_node(tables, workflow, place, node, task.serial, is_lost)
-    is_deleted = is_task_deleted(tables, workflow, place, ~unit) or node.has_lost_result(~unit)
+    number = number_of_unit(unit)
+    is_deleted = is_task_deleted(tables, workflow, place, number) or node.has_lost_result(number)
     if is_deleted or (node.results is None and _has_lost_round(tables, workflow, place, node)):
         return result_deleted(tables.graph(workflow).nodes[place].name)
     return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import Task, is_cleanup_unit
 from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.data.results import has_list, lists_in_results, results_of, source_of
 from coord.core.workflows.definitions.graph import NO_NODE
@@ -122,7 +122,7 @@ def lost_list(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> 
     """Return a list from which an item for one task of a map was deleted. A map does not copy the
     results that it works on, so that can happen until the task is claimed for the last time."""
     graph = tables.graph(workflow)
-    over = None if unit < 0 else graph.nodes[place].map
+    over = None if is_cleanup_unit(unit) else graph.nodes[place].map
     if over is None:
         return None
     batch = over.batch or 1

@@ -24,7 +24,7 @@ from coord.core.base.levels import LOST_RESULTS_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import size_of
 from coord.core.tasks.flows import TaskPlace
-from coord.core.tasks.records import Task, task_id_of
+from coord.core.tasks.records import Task, cleanup_unit, number_of_unit, task_id_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
 from coord.core.workflows.data.computed import read_by_options, task_of_node
@@ -158,7 +158,7 @@ def _make_next_task(
         undone = result_to_undo(tables, workflow, place, node, node.undoing)
         options = options_of(tables.graph(workflow).nodes[place].computed, undo=True)
         needed = read_by_options(tables, workflow, options, undone)
-        unit = (place, node, ~node.undoing)
+        unit = (place, node, cleanup_unit(node.undoing))
         needed += read_by_declaration(ctx.level, tables, workflow, spec, unit)
         if wait_for_values(ctx, tables, Job(JobKind.UNDO, workflow.serial), needed):
             node.undoing += 1
@@ -170,7 +170,9 @@ def _make_next_task(
             continue
         refused = refuse_task(ctx, tables, workflow, task, task.needs)
         if refused is None:
-            make_task(ctx, tables, workflow, place, node, ~node.undoing, task, task.needs)
+            make_task(
+                ctx, tables, workflow, place, node, cleanup_unit(node.undoing), task, task.needs
+            )
             return True
         _give_up(node, (int(Why.REFUSED), refused.reason.value))
     return False
@@ -243,7 +245,7 @@ def start_next_handler(ctx: Context, tables: FlowTables, workflow: Workflow) -> 
         return
     note(ctx, tables, workflow, EventKind.HANDLER_STARTED, detail=run.name)
     _update_handler(ctx, workflow, HandlerRun(run.name, int(NodeState.OPEN), ctx.revision + 1))
-    unit = ~_HANDLERS.index(run.name)
+    unit = cleanup_unit(_HANDLERS.index(run.name))
     make_task(ctx, tables, workflow, HANDLER_NODE, FlowNode(), unit, spec, spec.needs)
 
 
@@ -310,4 +312,4 @@ def _serial_of(task: Task) -> int:
 
 def _name_of(task: Task) -> str:
     assert task.flow is not None
-    return _HANDLERS[~task.flow.unit]
+    return _HANDLERS[number_of_unit(task.flow.unit)]

@@ -22,7 +22,7 @@ from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.tasks.commands.shared import limits_in
 from coord.core.tasks.flows import Commit, CommittedItem
-from coord.core.tasks.records import FlowPlace, Task
+from coord.core.tasks.records import FlowPlace, Task, is_cleanup_unit
 from coord.core.tasks.sparing import is_spared
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows import legacy
@@ -102,10 +102,11 @@ def _check_kind(
 ) -> Rejected | None:
     """Tasks of maps, and those that compensate, stand for a part of a node only."""
     is_of_map = tables.graph(workflow).nodes[flow.node].map is not None
-    if flow.unit >= 0 and not is_of_map:
+    is_cleanup = is_cleanup_unit(flow.unit)
+    if not is_cleanup and not is_of_map:
         return None
-    refused = ["facts", "items"] if flow.unit >= 0 else ["facts", "items", "children"]
-    if flow.unit >= 0 and items_wanted(tables, workflow, flow.node):
+    refused = ["facts", "items", "children"] if is_cleanup else ["facts", "items"]
+    if not is_cleanup and items_wanted(tables, workflow, flow.node):
         refused.remove("items")
     for field in refused:
         if getattr(commit, field):
@@ -306,7 +307,7 @@ def _keep_items(
     items: tuple[CommittedItem, ...],
 ) -> None:
     """Keep the items of a task. An empty list is kept too, so that maps do not take its result."""
-    if flow.unit < 0:
+    if is_cleanup_unit(flow.unit):
         return
     if tables.graph(workflow).nodes[flow.node].map is None:
         if items or maps_returned_lists(workflow):

@@ -1,4 +1,8 @@
-"""The hooks through which the task domain notifies and queries workflows."""
+"""The hooks through which the task domain notifies and queries workflows.
+
+A workflow has three kinds of tasks: those that do a node's work, those that compensate that work,
+and its `on_failure` and `on_exit` handlers. The last two are its *cleanups*. `is_cleanup_unit` is
+true for both, and `is_handler` only for handlers, which belong to no node."""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ from coord.core.base.values import Value
 from coord.core.tasks.causes import stored_error_text
 from coord.core.tasks.controls import WORKFLOW_KEY, Turn
 from coord.core.tasks.flows import Commit, Halt, TaskPlace
-from coord.core.tasks.records import Lease, Task
+from coord.core.tasks.records import Lease, Task, is_cleanup_unit, number_of_unit
 from coord.core.tasks.releases import Lineage
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
@@ -55,13 +59,12 @@ from coord.core.workflows.state.records import (
 )
 from coord.core.workflows.state.tables import FlowTables, around, version_of
 
-_MAX_ERROR: Final = 200  # characters in the history
-
-_FIRST_TASKS: Final = 16
+_MAX_ERROR: Final = 200  # characters of an error in a workflow's history
+_FIRST_TASKS: Final = 16  # per workflow, in `first_tasks`
 
 
 class Hooks:
-    """The workflows, as the tasks see them."""
+    """The implementation of `coord.core.tasks.flows.Flows`."""
 
     __slots__ = ("_by", "_tables", "halted")
 
@@ -71,22 +74,24 @@ class Hooks:
         self._by = ITSELF  # who commits the result of the task that is about to end
 
     def halt_of(self, task: Task) -> Halt:
-        """Return what halts a task: its workflow, or one above it. What is above only pauses it: if
-        that is being stopped, the turn of this workflow comes."""
+        """Return whether a task is paused or stopped with its workflow. Cleanups never are.
+
+        A halted ancestor only pauses the task, even if that ancestor is being stopped, because the
+        stop will reach the task's own workflow later."""
         assert task.flow is not None
-        if task.flow.unit < 0:
+        if is_cleanup_unit(task.flow.unit):
             return Halt.NONE
         workflow: Workflow | None = self._tables.workflows[task.flow.workflow]
         if workflow is not None and workflow.serial in self.halted:
             is_paused = workflow.state is WorkflowState.PAUSED
             return Halt.PAUSED if is_paused else Halt.STOPPED
         while workflow is not None:
-            workflow = self._above(workflow)
+            workflow = self._waiting_parent(workflow)
             if workflow is not None and workflow.serial in self.halted:
                 return Halt.PAUSED
         return Halt.NONE
 
-    def _above(self, workflow: Workflow) -> Workflow | None:
+    def _waiting_parent(self, workflow: Workflow) -> Workflow | None:
         """Return the workflow that waits for this one, unless it may abandon it."""
         serial, place, _ = workflow.parent
         parent = self._tables.workflows.get(serial)
@@ -96,17 +101,17 @@ class Hooks:
         return None if isinstance(does, Child) and does.abandon else parent
 
     def set_aside(self, task: Task) -> None:
-        """Have a task that waits again looked at, if its workflow is halted."""
+        """If a task is waiting again in a halted workflow, queue a job that applies the halt."""
         if task.flow is not None and self.halt_of(task) is not Halt.NONE:
             job = Job(JobKind.SET_ASIDE, task.flow.workflow, task.flow.node, task.serial)
             self._tables.jobs.append(job)
 
     def check_commit(self, ctx: Context, task: Task, commit: Commit) -> Rejected | None:
-        """Return why nothing of a commit can be accepted, or None."""
+        """Return the reason for rejecting a whole commit, or None."""
         return refuse_commit(ctx, self._tables, task, commit)
 
     def commit(self, ctx: Context, task: Task, lease: Lease, commit: Commit | None) -> None:
-        """Carry out a commit that was checked."""
+        """Apply a commit that `check_commit` has accepted."""
         self._by = By(lease.worker, task.token)
         if task.pin is None:
             self.adopt_release(task, self._tables.tasks.releases.lineage(ctx.level, task))
@@ -114,7 +119,7 @@ class Hooks:
             carry_out(ctx, self._tables, task, commit, self._by)
 
     def ended(self, ctx: Context, task: Task) -> None:
-        """Tell the node of a task that this has ended."""
+        """Notify the workflow that one of its tasks has ended."""
         by, self._by = self._by, ITSELF
         if is_handler(task):
             handler_ended(ctx, self._tables, task, by)
@@ -122,17 +127,17 @@ class Hooks:
             task_ended(ctx, self._tables, task, by)
 
     def forgotten(self, ctx: Context, task: Task) -> None:
-        """Have a map record its loss, because a restore finds only the tasks that still exist."""
+        """Record that a task was deleted, because a restore finds only those that still exist."""
         assert task.flow is not None
-        if task.flow.unit >= 0 and ctx.level >= EXACT_RESTORE_LEVEL:
+        if not is_cleanup_unit(task.flow.unit) and ctx.level >= EXACT_RESTORE_LEVEL:
             workflow = self._workflow_of(task)
             record = record_deletion if ctx.level >= READERS_FAIL_LEVEL else legacy.record_deletion
             if workflow.retention_ms:
                 record(self._tables, workflow, task)
 
     def check_retry(self, task: Task) -> Rejected | None:
-        """Return why a dead or cancelled task cannot be put back: only a node that asks for a
-        decision waits for it."""
+        """Return why a dead or cancelled task cannot be retried, or None. A node accepts a retry
+        only while it waits for a decision about its dead tasks (`on_exhausted: ask`)."""
         if is_handler(task):
             return check_handler_retry(self._tables, task)
         assert task.flow is not None
@@ -147,7 +152,7 @@ class Hooks:
         return node_not_open(workflow, name, node.state.name, "asks")
 
     def retried(self, ctx: Context, task: Task) -> None:
-        """A dead task goes back to its queue, and its node waits for it again."""
+        """Record that a dead task is back in its queue, so that its node waits for it again."""
         if is_handler(task):
             handler_retried(ctx, self._tables, task)
             return
@@ -174,18 +179,16 @@ class Hooks:
         note(ctx, self._tables, workflow, kind, task.flow.node, worker, task.token, detail)
 
     def place_of(self, task: Task) -> TaskPlace:
-        """Return the place of a task, for readers."""
+        """Return the place of a task by name, as clients see it."""
         if is_handler(task):
             return place_of_handler(self._tables, task)
         assert task.flow is not None
         serial, place, unit = task.flow
         workflow, node = self._tables.workflows[serial], self._tables.nodes.get((serial, place))
-        spec, undoes = self._tables.graph(workflow).nodes[place], unit < 0
-        index = None
-        if spec.map is not None:
-            index = (~unit if undoes else unit) * (spec.map.batch or 1)
+        spec = self._tables.graph(workflow).nodes[place]
+        index = None if spec.map is None else number_of_unit(unit) * (spec.map.batch or 1)
         iteration = 0 if node is None else node.iteration
-        return TaskPlace(workflow.name[1], spec.name, index, iteration, undoes)
+        return TaskPlace(workflow.name[1], spec.name, index, iteration, is_cleanup_unit(unit))
 
     def is_running(self, serial: int) -> bool:
         """Return whether the workflow with this serial has yet to end."""
@@ -300,7 +303,7 @@ class Hooks:
         return may_have_used_board(self._tables, task)
 
     def input_size(self, level: int, task: Task) -> int:
-        """Return the bytes that a task is handed out with."""
+        """Return the size in bytes of the input that a claim of the task delivers."""
         if is_handler(task):
             return handler_input_size(self._tables, task)
         return input_size(self._tables, task, level)

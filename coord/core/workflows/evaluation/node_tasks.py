@@ -19,7 +19,7 @@ from coord.core.tasks.flows import CommittedItem
 from coord.core.tasks.labels import DUE_LABEL, SCHEDULE_LABEL
 from coord.core.tasks.lifecycle.admitting import admit_checked, check_admission
 from coord.core.tasks.lifecycle.origins import Kind, Origin
-from coord.core.tasks.records import FlowPlace
+from coord.core.tasks.records import FlowPlace, is_cleanup_unit
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.versioning import pinned_needs
 from coord.core.workflows.lifecycle.origins import WORKFLOW_LABEL, origin_of_nodes
@@ -53,7 +53,7 @@ def make_task(
     serial = ctx.revision + 1
     workflow.made.append(serial)
     node.live += 1
-    if unit >= 0:
+    if not is_cleanup_unit(unit):
         if node.tasks is None:
             node.task = serial
         else:

@@ -11,7 +11,7 @@ from coord.core.base.context import Context
 from coord.core.base.legacy_messages import lost_input
 from coord.core.base.levels import READERS_FAIL_LEVEL
 from coord.core.journal.state import EntryState
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import Task, is_cleanup_unit
 from coord.core.tasks.spec import OnExhausted
 from coord.core.tasks.states import COMPLETED, TaskState
 from coord.core.workflows.data.conditions import check_loop, condition_holds, map_facts
@@ -68,7 +68,7 @@ def task_ended(ctx: Context, tables: FlowTables, task: Task, by: By) -> None:
     serial, place, unit = task.flow
     workflow, node = tables.workflows.edit(serial), tables.nodes.edit((serial, place))
     node.live -= 1
-    if unit < 0:
+    if is_cleanup_unit(unit):
         _compensation_ended(ctx, tables, workflow, place, node, task)
         return
     spec = tables.graph(workflow).nodes[place]

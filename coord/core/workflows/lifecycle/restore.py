@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from coord.core.base.context import Context
+from coord.core.tasks.records import is_cleanup_unit
 from coord.core.workflows.definitions.model import Wait
 from coord.core.workflows.lifecycle.instances import need_children
 from coord.core.workflows.lifecycle.keys import is_in_line, line_name
@@ -76,5 +77,9 @@ def _enter_nodes(ctx: Context, tables: FlowTables) -> None:
         if task.flow is not None:
             tables.workflows[task.flow.workflow].made.append(task.serial)
             found = tables.nodes.get((task.flow.workflow, task.flow.node))
-            if found is not None and found.tasks is not None and task.flow.unit >= 0:
+            if (
+                found is not None
+                and found.tasks is not None
+                and not is_cleanup_unit(task.flow.unit)
+            ):
                 found.tasks[task.flow.unit] = task.serial

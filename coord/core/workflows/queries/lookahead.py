@@ -17,7 +17,7 @@ from coord.core.scheduling.lanes import ClassKey
 from coord.core.state import State
 from coord.core.tasks.commands.reports import CompleteTasks
 from coord.core.tasks.commands.submit import SubmitTasks
-from coord.core.tasks.records import FlowPlace, serial_of
+from coord.core.tasks.records import FlowPlace, is_cleanup_unit, serial_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.definitions.graph import DONE, SUCCESS, needed_of
 from coord.core.workflows.operations.start import StartWorkflow
@@ -105,7 +105,7 @@ def _tasks_behind(state: State, tables: FlowTables, command: CompleteTasks) -> I
 
 def _next_tasks(tables: FlowTables, flow: FlowPlace) -> Iterator[TaskSpec]:
     """Yield what comes after a task: the next item of its map, its next time, or the next nodes."""
-    if flow.unit < 0:
+    if is_cleanup_unit(flow.unit):
         return
     workflow, node = tables.workflows[flow.workflow], tables.nodes[flow.workflow, flow.node]
     graph = tables.graph(workflow)

@@ -13,7 +13,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.traces import trace_id_of
 from coord.core.base.values import Value, size_of
 from coord.core.state import State
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import Task, is_cleanup_unit
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.data.results import Result, result_count, results_of, workflow_result
 from coord.core.workflows.definitions.graph import GONE, NO_NODE
@@ -300,7 +300,7 @@ def _kind_name(node: Node) -> str:
 def grace_of(state: State, task: Task) -> tuple[int, str] | None:
     """Return for how long a held task may go on, in ms, and why, if its workflow is being stopped;
     None if it may go on."""
-    if task.flow is None or task.flow.unit < 0:
+    if task.flow is None or is_cleanup_unit(task.flow.unit):
         return None
     workflow = flow_tables(state).workflows[task.flow.workflow]
     if not workflow.revoked_ms:

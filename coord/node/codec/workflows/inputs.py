@@ -15,7 +15,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.values import Read
 from coord.core.state import State
 from coord.core.tasks.flows import TaskPlace
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import Task, is_cleanup_unit
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import as_first_handed_out, input_of_task, results_handed_out
 from coord.core.workflows.data.lost_inputs import check_task_input
@@ -126,7 +126,7 @@ def part_of(
         message.is_value = True
         payload = _handler_payload(state, workflow, read)
         return payload, len(payload) // _JSON_BYTES_A_RESULT
-    if task.flow.unit >= 0:
+    if not is_cleanup_unit(task.flow.unit):
         message.limits_around.extend([name for name, _ in workflow.limits])
         message.items_wanted = items_wanted(tables, workflow, task.flow.node)
     found = input_of_task(tables, task, state.level, read, node)
@@ -168,7 +168,7 @@ def _child_without_result(tables: FlowTables, workflow: Workflow, place: int, un
     names = [one.of for one in spec.input if one.kind == ArgumentKind.NODE]
     if not spec.input and spec.args is None and not unit:
         names = [edge.node for edge in spec.after]
-    for name in names if unit >= 0 else ():
+    for name in () if is_cleanup_unit(unit) else names:
         node = tables.nodes.get((workflow.serial, graph.places[name]))
         if node is None or node.state is not NodeState.DONE or any((node.results or ())[:1]):
             continue
