@@ -4,8 +4,8 @@
     the manifest, as JSON; the name of the release is the start of its SHA-256
     the contents of the files, in the order of the manifest, compressed with zlib
 
-In format 2, the third part is a nonce and an AES-GCM ciphertext. Format 1, which `--keep-releases`
-stored, is not encrypted. Workers only read it, and sign it again when the key is rotated.
+The manifest's format decides how the third part is encrypted, and where the files are unpacked.
+`agentnode.releases.formats` has those differences.
 
 A worker parses only the list before it has verified a signature. There are no times, owners or
 links, so equal applications in the same folder have equal names."""
@@ -24,22 +24,24 @@ from dataclasses import asdict, dataclass, field
 from functools import cached_property
 from importlib import metadata
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from agentnode.errors import LoadError
+from agentnode.releases.formats import (
+    BOM,
+    KEPT_FORMAT,
+    PINNED_FORMAT,
+    PURPOSE,
+    KeptFormat,
+    PinnedFormat,
+)
 from coord.security.credentials import RELEASE_KEY_VARIABLE
 
 MAX_SOURCE_BYTES: Final = 16 << 20
 MAX_FILES: Final = 10_000
 MAX_STORED_BYTES: Final = 2 * MAX_SOURCE_BYTES
-KEPT_FORMAT: Final = 1
-PINNED_FORMAT: Final = 2
-ABOVE: Final = "__parent__/"  # in format 1, begins the names of files above the import root
-BOM: Final = "\ufeff"
-_NONCE_BYTES: Final = 12
 _MAX_SIGNATURES: Final = 8
 _SIGNATURE: Final = re.compile(rb'"([0-9a-f]{64})"')
-_PURPOSE: Final = b"coord release\n"
 
 
 class UnusableError(Exception):
@@ -50,8 +52,8 @@ class UnusableError(Exception):
 class Manifest:
     """`entry` is a `MODULE[:NAME]`, and `modules` are imported before it. `files` has the size of
     each file, and `digest` covers their contents. The `isolated` types have `process=True`.
-    Only format 2 has `roots`, the folders from which Python imports, `executable` files, and
-    `origins`, the absolute paths that its outermost folders had."""
+    Python imports from the folders in `roots`. `origins` has the absolute paths that the
+    release's outermost folders had."""
 
     entry: str
     modules: list[str]
@@ -78,21 +80,26 @@ class Manifest:
         return tuple(map(int, self.python.split("."))) < (3, 15)
 
     @cached_property
-    def encoded(self) -> bytes:
-        fields = asdict(self)
-        if not self.is_pinned:
-            del fields["roots"], fields["executable"], fields["origins"]
-        return json.dumps(fields, sort_keys=True).encode()
+    def layout(self) -> PinnedFormat | KeptFormat:
+        """The rules of its format."""
+        if self.is_pinned:
+            return PinnedFormat(self.roots, self.executable)
+        return KeptFormat.of_files(self.files)
 
     @cached_property
+    def encoded(self) -> bytes:
+        fields = asdict(self)
+        for name in self.layout.omitted_fields:
+            del fields[name]
+        return json.dumps(fields, sort_keys=True).encode()
+
+    @property
     def import_roots(self) -> list[str]:
-        return self.roots or ["src" if any(one.startswith(ABOVE) for one in self.files) else "."]
+        return self.layout.import_roots()
 
     def place_of(self, name: str) -> Path:
         """Return the relative path of a file once it is unpacked."""
-        if self.is_pinned or name.startswith(ABOVE):
-            return Path(name.removeprefix(ABOVE))
-        return Path(self.import_roots[0], name)
+        return self.layout.place_of(name)
 
     @property
     def name(self) -> str:
@@ -125,10 +132,8 @@ class Archive:
 
     def signed(self, key: str, stored: bytes = b"") -> bytes:
         """Return the blob. It keeps the signatures in `stored`, for workers with other keys."""
-        packed, nonce = self.packed, os.urandom(_NONCE_BYTES)
-        if self.manifest.is_pinned:
-            packed = nonce + _cipher(key).encrypt(nonce, packed, None)
-        body, (others, old_body) = self.manifest.encoded + b"\n" + packed, _split(stored)
+        body = self.manifest.encoded + b"\n" + self.manifest.layout.encode(self.packed, key)
+        others, old_body = _split(stored)
         own = [_signature(one, body) for one in (key.lstrip(BOM), key)]
         signatures = dict.fromkeys([*own, *(others if body == old_body else ())])
         return json.dumps([*signatures][:_MAX_SIGNATURES]).encode() + b"\n" + body
@@ -140,8 +145,7 @@ class Archive:
             path, data = folder / self.manifest.place_of(name), contents[start : start + size]
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(data)
-            is_script = not self.manifest.is_pinned and data.startswith(b"#!")
-            protect(path, is_executable=is_script or name in self.manifest.executable)
+            protect(path, is_executable=self.manifest.layout.is_executable(name, data))
             start += size
 
 
@@ -186,10 +190,7 @@ def verified(stored: bytes, name: str, keys: Sequence[str]) -> Archive:
             f" changed, restart the workers with {RELEASE_KEY_VARIABLE}=NEW,OLD"
         )
     archive = unverified(stored, name)
-    if not archive.manifest.is_pinned:
-        return archive
-    nonce, encrypted = archive.packed[:_NONCE_BYTES], archive.packed[_NONCE_BYTES:]
-    return Archive(archive.manifest, _cipher(key).decrypt(nonce, encrypted, None))
+    return Archive(archive.manifest, archive.manifest.layout.decode(archive.packed, key))
 
 
 def unverified(stored: bytes, name: str) -> Archive:
@@ -213,16 +214,7 @@ def _split(stored: bytes) -> tuple[list[str], bytes]:
 
 
 def _signature(key: str, body: bytes) -> str:
-    return hmac.digest(key.encode(errors="surrogateescape"), _PURPOSE + body, "sha256").hex()
-
-
-def _cipher(key: str) -> Any:
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
-    from cryptography.hazmat.primitives.hashes import SHA256
-    from cryptography.hazmat.primitives.kdf.hkdf import HKDF
-
-    secret = key.lstrip(BOM).encode(errors="surrogateescape")
-    return AESGCM(HKDF(SHA256(), 32, salt=None, info=_PURPOSE).derive(secret))
+    return hmac.digest(key.encode(errors="surrogateescape"), PURPOSE + body, "sha256").hex()
 
 
 def _installed(package: str) -> str:

@@ -17,12 +17,12 @@ from agentnode.errors import LoadError
 from agentnode.handler.registry import Registry
 from agentnode.releases.archive import (
     MAX_SOURCE_BYTES,
-    PINNED_FORMAT,
     Archive,
     Manifest,
     pack,
     python_version,
 )
+from agentnode.releases.formats import PINNED_FORMAT
 from agentnode.releases.keys import find_keys
 from agentnode.releases.source import Source, entry_of, importable_name
 from agentnode.replay.journal.project_paths import ProjectPaths

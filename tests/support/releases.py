@@ -11,7 +11,8 @@ from dataclasses import replace
 from unittest import mock
 
 from agentnode.releases import runner
-from agentnode.releases.archive import KEPT_FORMAT, PINNED_FORMAT, Archive, Manifest, python_version
+from agentnode.releases.archive import Archive, Manifest, python_version
+from agentnode.releases.formats import KEPT_FORMAT, PINNED_FORMAT
 from agentnode.releases.own import OwnRelease
 from agentnode.releases.store import Store
 from agentnode.runners.in_process import in_task
