@@ -132,7 +132,7 @@ async def watch_approvals(client: Client, *, approves: bool) -> None:
 
 async def run(options: argparse.Namespace, unsaved: list[str]) -> bool:
     async with agent.connect() as client:
-        await client.limits.set(BUDGET, budget=LimitBudget(options.budget, hard=True))
+        await client.limits.set(BUDGET, budget=LimitBudget(options.budget))
         terms = options.repository, options.test, options.agent, options.branch, options.review
         for prompt in options.jobs:
             handle = await run_job.submit(Job(prompt, *terms))

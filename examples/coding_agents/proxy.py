@@ -1,6 +1,6 @@
 """A local server for the agent's model requests, which keeps the real API keys in the worker.
 
-It sends each request on through a `metered` client, in the context of the turn's step. So a hard
+It sends each request on through a `metered` client, in the context of the turn's step. So the
 budget admits the request first, and its tokens are recorded and charged to the job."""
 
 from __future__ import annotations
