@@ -37,6 +37,7 @@ nav:
       - guides/children.md
       - guides/costs.md
       - guides/testing.md
+      - guides/service.md
       - guides/deploying.md
       - guides/production.md
   - Guides:
@@ -163,7 +164,6 @@ nav:
           - reference/cli-conventions.md
           - reference/input-files.md
           - reference/client.md
-          - reference/client-conventions.md
           - reference/http.md
           - reference/typescript.md
           - reference/worker-contract.md

@@ -67,7 +67,7 @@ def _section(callback: Callable[..., Any] | None, path: str) -> str:
             *(str(_info(p).metavar or p.name.upper()) for p in arguments),
         ]
     )
-    lines = [f"## `{path}`", "", f"`{usage}`", ""]
+    lines = [f"## `{path}`", "", *([f"`{usage}`", ""] if arguments else [])]
     lines += [_paragraphs(inspect.getdoc(callback) or ""), ""]
     if options:
         lines += ["| Option | Description |", "| --- | --- |"]

@@ -22,8 +22,17 @@ INTRODUCTION = """\
 
 Every method, type and exception of `coord.client`. Start with the
 [client guide](../guides/client.md).
+
+Many methods share two parameters, which are shown without their types: `timeout_ms`, a duration
+that replaces the client's timeout, and `stale`, which allows a [stale read](#stale).
+
+A method that returns a list, such as `tasks.list`, returns every match unless you pass a `limit`;
+continue with `after` or `before`. The client fetches up to 1,000 rows per request, so a listing is
+not a snapshot. The default timeout applies to each request, whereas a `timeout_ms` that you pass
+covers all of them, unless the method says otherwise.
 """
 LINE = 96
+SHARED = ("timeout_ms: Duration | None", "stale: Stale | None")  # described in the introduction
 
 
 def _services() -> dict[str, type]:
@@ -100,6 +109,8 @@ def _parameter(parameter: inspect.Parameter) -> str:
     typed = f"{parameter.name}: {parameter.annotation}".replace("builtins.", "")
     if parameter.default is inspect.Parameter.empty:
         return typed
+    if typed in SHARED:
+        return f"{parameter.name}={parameter.default!r}"
     return f"{typed} = {parameter.default!r}"
 
 

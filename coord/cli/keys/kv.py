@@ -301,7 +301,11 @@ async def transact(
     """Run a conditional transaction on several keys atomically.
 
     A CONDITION looks like 'value(KEY) = TEXT', 'version(KEY) = 0', 'mod(KEY) > 7' or 'create(KEY)
-    != 0'. An OPERATION is 'put KEY VALUE', 'get KEY' or 'del KEY'."""
+    != 0'. An OPERATION is 'put KEY VALUE', 'get KEY' or 'del KEY'. Quote keys and values that
+    contain spaces or parentheses.
+
+    The operators are =, !=, < and >. As in etcd, the version, mod and create of a missing key are
+    0. The exit code is 0 whichever branch ran."""
     compare = [condition(text) for text in conditions or ()]
     success = [operation(text) for text in then or ()]
     failure = [operation(text) for text in otherwise or ()]

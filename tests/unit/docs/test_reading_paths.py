@@ -39,6 +39,7 @@ RUN_BY = {
     "children": "unit/testing/test_child_calls.py::test_the_examples_of_the_guide_work",
     "costs": "adapters/model_clients/test_rate_limits.py::test_the_guide_to_costs",
     "testing": "unit/docs/test_testing.py::test_the_tests_of_the_page_pass",
+    "service": "unit/docs/test_service_guide.py::test_the_tests_of_the_page_pass",
     "deploying": "e2e/test_tour.py::test_the_first_deploy_stores_a_release",
     "production": "unit/docs/test_production_guide.py::test_a_budget_delays_only_its_own_tenant",
 }
