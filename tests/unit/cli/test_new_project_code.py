@@ -107,7 +107,8 @@ def test_an_edit_parks_an_interrupted_run(project, stop, last_words):
     assert (parked.returncode, parked.stdout) == (1, "")
     assert "Traceback" not in parked.stderr
     (remedy,) = set(re.findall(r"`(coord task resolve t\d+ --keep)`", parked.stderr))
-    subprocess.run([sys.executable, "-m", *remedy.split()], env=env, check=True, **options)
+    resolve = [sys.executable, "-m", "coord.cli", *remedy.split()[1:], "--yes"]
+    subprocess.run(resolve, env=env, check=True, **options)
     done = subprocess.run(command, env=env, capture_output=True, check=False, **options)
     assert done.stdout.startswith("asking: the causes"), done.stderr
     assert "Notes on the history of tides.\nFacts on the causes" in done.stdout
