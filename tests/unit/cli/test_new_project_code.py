@@ -1,4 +1,4 @@
-"""The generated tests catch planted bugs, an edit parks a run, and AGENTS.md is true."""
+"""The generated tests catch planted bugs, runs are pinned, and the rules in AGENTS.md are true."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def test_the_generated_tests_notice_a_child_that_nothing_awaits(project, load, b
     [(signal.SIGKILL, ""), (signal.SIGINT, "Interrupted. Repeat the command to continue.\n")],
     ids=["killed", "Ctrl-C"],
 )
-def test_an_edit_parks_an_interrupted_run(project, stop, last_words):
+def test_an_interrupted_run_finishes_on_its_own_code(project, stop, last_words):
     script = project / "agent.py"
     hang = "sleep(600 if 'causes' in prompt and 'HANG' in os.environ else 0)"
     source = script.read_text().replace("import sys", "import os\nimport sys")
@@ -102,16 +102,10 @@ def test_an_edit_parks_an_interrupted_run(project, stop, last_words):
         finally:
             run.send_signal(stop)
         assert run.communicate()[1] == last_words
-    script.write_text(script.read_text().replace("Notes on", "Facts on"))
-    parked = subprocess.run(command, env=env, capture_output=True, check=False, **options)
-    assert (parked.returncode, parked.stdout) == (1, "")
-    assert "Traceback" not in parked.stderr
-    (remedy,) = set(re.findall(r"`(coord task resolve t\d+ --keep)`", parked.stderr))
-    resolve = [sys.executable, "-m", "coord.cli", *remedy.split()[1:], "--yes"]
-    subprocess.run(resolve, env=env, check=True, **options)
+    script.write_text(script.read_text().replace("the {aspect}", "edited {aspect}"))
     done = subprocess.run(command, env=env, capture_output=True, check=False, **options)
     assert done.stdout.startswith("asking: the causes"), done.stderr
-    assert "Notes on the history of tides.\nFacts on the causes" in done.stdout
+    assert done.stdout.endswith("Notes on the effects of tides.\n")
     assert "is running on" not in done.stderr
 
 
