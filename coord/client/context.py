@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import field
+from functools import partial
 
 from coord.client.durations import Duration, to_ms
 from coord.client.session import SessionKeeper, Writer
@@ -12,6 +13,7 @@ from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import ClientClosedError
 from coord.client.transport.forks import check_same_process
 from coord.client.transport.long_polls import LongPolls
+from coord.client.transport.preconditions import expectation
 from coord.client.transport.retry import Caller, Deadline
 from coord.client.transport.shared_waits import SharedWaits
 from coord.client.transport.stale import Stale
@@ -90,4 +92,9 @@ class ClientContext:
         build: Callable[[common_pb2.RequestHeader], Req],
         timeout_ms: Duration | None,
     ) -> Rep:
-        return await self.writer.write(method, build, self.deadline(timeout_ms))
+        deadline, expected = self.deadline(timeout_ms), expectation.get()
+        if expected is None:
+            return await self.writer.write(method, build, deadline)
+        reply = await self.writer.write(method, partial(expected.attach, build), deadline)
+        expected.succeeded()
+        return reply

@@ -115,7 +115,7 @@ class WorkflowNode:
     decisions: Mapping[str, bool] = field(default_factory=dict)
     quorum: int = 0
     question: str = ""
-    request_id: int = 0  # of an approval's latest request, for `Workflows.decide`
+    request_id: int = 0  # of an approval's latest request (see `Workflows.decide`), or of `asks`
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,6 +22,7 @@ from coord.core.digest import Digester, digest
 from coord.core.domain import CommandSpec, Domain
 from coord.core.domains import DOMAINS, REGISTRY
 from coord.core.legacy import before_level_2
+from coord.core.preconditions import FINGERPRINTS, check_expected
 from coord.core.registry import Bound, Registry
 from coord.core.restore import continue_restore
 from coord.core.sessions.dedupe import find_reply, keep_reply
@@ -158,6 +159,8 @@ class Machine:
         ctx = self._ctx
         guard = self._guard if ctx.rules is not None else None
         refused = None if guard is None else guard.check(command)
+        if refused is None and spec.command in FINGERPRINTS and command.expected:
+            refused = check_expected(self.state, command)
         if refused is not None:
             return refused
         reply = spec.handler(ctx, tables, command)

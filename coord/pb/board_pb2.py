@@ -17,7 +17,7 @@ from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 from coord.pb import journal_pb2 as coord_dot_v1_dot_journal__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14\x63oord/v1/board.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\"H\n\x0b\x42oardAuthor\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04user\x18\x04 \x01(\t\"\x96\x01\n\nBoardEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x12\n\x05value\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x0f\n\x07version\x18\x04 \x01(\x04\x12\x17\n\x0fwritten_unix_ms\x18\x05 \x01(\x04\x12%\n\x06\x61uthor\x18\x06 \x01(\x0b\x32\x15.coord.v1.BoardAuthorB\x08\n\x06_value\"\x87\x02\n\x11WriteBoardRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\r\n\x05\x62oard\x18\x02 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\r\n\x05value\x18\x05 \x01(\x0c\x12\x0e\n\x06\x64\x65lete\x18\x06 \x01(\x08\x12\r\n\x05\x63lear\x18\x07 \x01(\x08\x12\x1d\n\x10\x65xpected_version\x18\x08 \x01(\x04H\x00\x88\x01\x01\x12#\n\x04\x63\x61ll\x18\t \x01(\x0b\x32\x15.coord.v1.JournalCall\x12\x11\n\tis_update\x18\n \x01(\x08\x42\x13\n\x11_expected_version\"\x9b\x01\n\x12WriteBoardResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x08recorded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\x12\x0f\n\x07\x61pplied\x18\x03 \x01(\x08\x12\x0f\n\x07version\x18\x04 \x01(\x04\x12\x0f\n\x07\x65xisted\x18\x05 \x01(\x08\"o\n\x14GetBoardEntryRequest\x12\r\n\x05\x62oard\x18\x01 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x15\n\rfencing_token\x18\x04 \x01(\x04\x12\x0b\n\x03key\x18\x05 \x01(\t\"f\n\x15GetBoardEntryResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12#\n\x05\x65ntry\x18\x02 \x01(\x0b\x32\x14.coord.v1.BoardEntry\"\x92\x01\n\x15WaitBoardEntryRequest\x12\r\n\x05\x62oard\x18\x01 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x15\n\rfencing_token\x18\x04 \x01(\x04\x12\x0b\n\x03key\x18\x05 \x01(\t\x12\x0f\n\x07version\x18\x06 \x01(\x04\x12\x0f\n\x07wait_ms\x18\x07 \x01(\x04\"S\n\x16WaitBoardEntryResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07version\x18\x02 \x01(\x04\"\x90\x01\n\x15ReadBoardChunkRequest\x12\r\n\x05\x62oard\x18\x01 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x15\n\rfencing_token\x18\x04 \x01(\x04\x12\x0b\n\x03key\x18\x05 \x01(\t\x12\x0f\n\x07version\x18\x06 \x01(\x04\x12\r\n\x05\x63hunk\x18\x07 \x01(\r\"P\n\x16ReadBoardChunkResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\"\xa8\x01\n\x17ListBoardEntriesRequest\x12\r\n\x05\x62oard\x18\x01 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x15\n\rfencing_token\x18\x04 \x01(\x04\x12\x0e\n\x06prefix\x18\x05 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x06 \x01(\t\x12\r\n\x05limit\x18\x07 \x01(\r\x12\x13\n\x0bomit_values\x18\x08 \x01(\x08\"y\n\x18ListBoardEntriesResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x14.coord.v1.BoardEntry\x12\x0c\n\x04more\x18\x03 \x01(\x08\"N\n\tBoardInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x01(\x04\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x17\n\x0fwritten_unix_ms\x18\x04 \x01(\x04\"A\n\x11ListBoardsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\"q\n\x12ListBoardsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12#\n\x06\x62oards\x18\x02 \x03(\x0b\x32\x13.coord.v1.BoardInfo\x12\x0c\n\x04more\x18\x03 \x01(\x08\"\xc6\x01\n\x11WatchBoardRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\r\n\x05\x62oard\x18\x02 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x0f\n\x07version\x18\x05 \x01(\x04\x12\x0f\n\x07task_id\x18\x06 \x01(\t\x12\x15\n\rfencing_token\x18\x07 \x01(\x04\x12\x0e\n\x06signal\x18\x08 \x01(\t\x12\x0e\n\x06\x63\x61ncel\x18\t \x01(\x08\">\n\x12WatchBoardResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader2\x8c\x04\n\x06\x42oards\x12\x42\n\x05Write\x12\x1b.coord.v1.WriteBoardRequest\x1a\x1c.coord.v1.WriteBoardResponse\x12\x46\n\x03Get\x12\x1e.coord.v1.GetBoardEntryRequest\x1a\x1f.coord.v1.GetBoardEntryResponse\x12I\n\x04Wait\x12\x1f.coord.v1.WaitBoardEntryRequest\x1a .coord.v1.WaitBoardEntryResponse\x12N\n\tReadChunk\x12\x1f.coord.v1.ReadBoardChunkRequest\x1a .coord.v1.ReadBoardChunkResponse\x12T\n\x0bListEntries\x12!.coord.v1.ListBoardEntriesRequest\x1a\".coord.v1.ListBoardEntriesResponse\x12\x41\n\x04List\x12\x1b.coord.v1.ListBoardsRequest\x1a\x1c.coord.v1.ListBoardsResponse\x12\x42\n\x05Watch\x12\x1b.coord.v1.WatchBoardRequest\x1a\x1c.coord.v1.WatchBoardResponseB+\n\x08\x63oord.v1B\x05\x42oardZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14\x63oord/v1/board.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\"H\n\x0b\x42oardAuthor\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0c\n\x04user\x18\x04 \x01(\t\"\x96\x01\n\nBoardEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x12\n\x05value\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x0f\n\x07version\x18\x04 \x01(\x04\x12\x17\n\x0fwritten_unix_ms\x18\x05 \x01(\x04\x12%\n\x06\x61uthor\x18\x06 \x01(\x0b\x32\x15.coord.v1.BoardAuthorB\x08\n\x06_value\"\x99\x02\n\x11WriteBoardRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\r\n\x05\x62oard\x18\x02 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\r\n\x05value\x18\x05 \x01(\x0c\x12\x0e\n\x06\x64\x65lete\x18\x06 \x01(\x08\x12\r\n\x05\x63lear\x18\x07 \x01(\x08\x12\x1d\n\x10\x65xpected_version\x18\x08 \x01(\x04H\x00\x88\x01\x01\x12#\n\x04\x63\x61ll\x18\t \x01(\x0b\x32\x15.coord.v1.JournalCall\x12\x11\n\tis_update\x18\n \x01(\x08\x12\x10\n\x08\x65xpected\x18\x0b \x01(\x06\x42\x13\n\x11_expected_version\"\x9b\x01\n\x12WriteBoardResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x08recorded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\x12\x0f\n\x07\x61pplied\x18\x03 \x01(\x08\x12\x0f\n\x07version\x18\x04 \x01(\x04\x12\x0f\n\x07\x65xisted\x18\x05 \x01(\x08\"o\n\x14GetBoardEntryRequest\x12\r\n\x05\x62oard\x18\x01 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x15\n\rfencing_token\x18\x04 \x01(\x04\x12\x0b\n\x03key\x18\x05 \x01(\t\"f\n\x15GetBoardEntryResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12#\n\x05\x65ntry\x18\x02 \x01(\x0b\x32\x14.coord.v1.BoardEntry\"\x92\x01\n\x15WaitBoardEntryRequest\x12\r\n\x05\x62oard\x18\x01 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x15\n\rfencing_token\x18\x04 \x01(\x04\x12\x0b\n\x03key\x18\x05 \x01(\t\x12\x0f\n\x07version\x18\x06 \x01(\x04\x12\x0f\n\x07wait_ms\x18\x07 \x01(\x04\"S\n\x16WaitBoardEntryResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07version\x18\x02 \x01(\x04\"\x90\x01\n\x15ReadBoardChunkRequest\x12\r\n\x05\x62oard\x18\x01 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x15\n\rfencing_token\x18\x04 \x01(\x04\x12\x0b\n\x03key\x18\x05 \x01(\t\x12\x0f\n\x07version\x18\x06 \x01(\x04\x12\r\n\x05\x63hunk\x18\x07 \x01(\r\"P\n\x16ReadBoardChunkResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\"\xa8\x01\n\x17ListBoardEntriesRequest\x12\r\n\x05\x62oard\x18\x01 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x15\n\rfencing_token\x18\x04 \x01(\x04\x12\x0e\n\x06prefix\x18\x05 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x06 \x01(\t\x12\r\n\x05limit\x18\x07 \x01(\r\x12\x13\n\x0bomit_values\x18\x08 \x01(\x08\"y\n\x18ListBoardEntriesResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x14.coord.v1.BoardEntry\x12\x0c\n\x04more\x18\x03 \x01(\x08\"N\n\tBoardInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x01(\x04\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x17\n\x0fwritten_unix_ms\x18\x04 \x01(\x04\"A\n\x11ListBoardsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\"q\n\x12ListBoardsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12#\n\x06\x62oards\x18\x02 \x03(\x0b\x32\x13.coord.v1.BoardInfo\x12\x0c\n\x04more\x18\x03 \x01(\x08\"\xc6\x01\n\x11WatchBoardRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\r\n\x05\x62oard\x18\x02 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x0f\n\x07version\x18\x05 \x01(\x04\x12\x0f\n\x07task_id\x18\x06 \x01(\t\x12\x15\n\rfencing_token\x18\x07 \x01(\x04\x12\x0e\n\x06signal\x18\x08 \x01(\t\x12\x0e\n\x06\x63\x61ncel\x18\t \x01(\x08\">\n\x12WatchBoardResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader2\x8c\x04\n\x06\x42oards\x12\x42\n\x05Write\x12\x1b.coord.v1.WriteBoardRequest\x1a\x1c.coord.v1.WriteBoardResponse\x12\x46\n\x03Get\x12\x1e.coord.v1.GetBoardEntryRequest\x1a\x1f.coord.v1.GetBoardEntryResponse\x12I\n\x04Wait\x12\x1f.coord.v1.WaitBoardEntryRequest\x1a .coord.v1.WaitBoardEntryResponse\x12N\n\tReadChunk\x12\x1f.coord.v1.ReadBoardChunkRequest\x1a .coord.v1.ReadBoardChunkResponse\x12T\n\x0bListEntries\x12!.coord.v1.ListBoardEntriesRequest\x1a\".coord.v1.ListBoardEntriesResponse\x12\x41\n\x04List\x12\x1b.coord.v1.ListBoardsRequest\x1a\x1c.coord.v1.ListBoardsResponse\x12\x42\n\x05Watch\x12\x1b.coord.v1.WatchBoardRequest\x1a\x1c.coord.v1.WatchBoardResponseB+\n\x08\x63oord.v1B\x05\x42oardZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -30,35 +30,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BOARDENTRY']._serialized_start=156
   _globals['_BOARDENTRY']._serialized_end=306
   _globals['_WRITEBOARDREQUEST']._serialized_start=309
-  _globals['_WRITEBOARDREQUEST']._serialized_end=572
-  _globals['_WRITEBOARDRESPONSE']._serialized_start=575
-  _globals['_WRITEBOARDRESPONSE']._serialized_end=730
-  _globals['_GETBOARDENTRYREQUEST']._serialized_start=732
-  _globals['_GETBOARDENTRYREQUEST']._serialized_end=843
-  _globals['_GETBOARDENTRYRESPONSE']._serialized_start=845
-  _globals['_GETBOARDENTRYRESPONSE']._serialized_end=947
-  _globals['_WAITBOARDENTRYREQUEST']._serialized_start=950
-  _globals['_WAITBOARDENTRYREQUEST']._serialized_end=1096
-  _globals['_WAITBOARDENTRYRESPONSE']._serialized_start=1098
-  _globals['_WAITBOARDENTRYRESPONSE']._serialized_end=1181
-  _globals['_READBOARDCHUNKREQUEST']._serialized_start=1184
-  _globals['_READBOARDCHUNKREQUEST']._serialized_end=1328
-  _globals['_READBOARDCHUNKRESPONSE']._serialized_start=1330
-  _globals['_READBOARDCHUNKRESPONSE']._serialized_end=1410
-  _globals['_LISTBOARDENTRIESREQUEST']._serialized_start=1413
-  _globals['_LISTBOARDENTRIESREQUEST']._serialized_end=1581
-  _globals['_LISTBOARDENTRIESRESPONSE']._serialized_start=1583
-  _globals['_LISTBOARDENTRIESRESPONSE']._serialized_end=1704
-  _globals['_BOARDINFO']._serialized_start=1706
-  _globals['_BOARDINFO']._serialized_end=1784
-  _globals['_LISTBOARDSREQUEST']._serialized_start=1786
-  _globals['_LISTBOARDSREQUEST']._serialized_end=1851
-  _globals['_LISTBOARDSRESPONSE']._serialized_start=1853
-  _globals['_LISTBOARDSRESPONSE']._serialized_end=1966
-  _globals['_WATCHBOARDREQUEST']._serialized_start=1969
-  _globals['_WATCHBOARDREQUEST']._serialized_end=2167
-  _globals['_WATCHBOARDRESPONSE']._serialized_start=2169
-  _globals['_WATCHBOARDRESPONSE']._serialized_end=2231
-  _globals['_BOARDS']._serialized_start=2234
-  _globals['_BOARDS']._serialized_end=2758
+  _globals['_WRITEBOARDREQUEST']._serialized_end=590
+  _globals['_WRITEBOARDRESPONSE']._serialized_start=593
+  _globals['_WRITEBOARDRESPONSE']._serialized_end=748
+  _globals['_GETBOARDENTRYREQUEST']._serialized_start=750
+  _globals['_GETBOARDENTRYREQUEST']._serialized_end=861
+  _globals['_GETBOARDENTRYRESPONSE']._serialized_start=863
+  _globals['_GETBOARDENTRYRESPONSE']._serialized_end=965
+  _globals['_WAITBOARDENTRYREQUEST']._serialized_start=968
+  _globals['_WAITBOARDENTRYREQUEST']._serialized_end=1114
+  _globals['_WAITBOARDENTRYRESPONSE']._serialized_start=1116
+  _globals['_WAITBOARDENTRYRESPONSE']._serialized_end=1199
+  _globals['_READBOARDCHUNKREQUEST']._serialized_start=1202
+  _globals['_READBOARDCHUNKREQUEST']._serialized_end=1346
+  _globals['_READBOARDCHUNKRESPONSE']._serialized_start=1348
+  _globals['_READBOARDCHUNKRESPONSE']._serialized_end=1428
+  _globals['_LISTBOARDENTRIESREQUEST']._serialized_start=1431
+  _globals['_LISTBOARDENTRIESREQUEST']._serialized_end=1599
+  _globals['_LISTBOARDENTRIESRESPONSE']._serialized_start=1601
+  _globals['_LISTBOARDENTRIESRESPONSE']._serialized_end=1722
+  _globals['_BOARDINFO']._serialized_start=1724
+  _globals['_BOARDINFO']._serialized_end=1802
+  _globals['_LISTBOARDSREQUEST']._serialized_start=1804
+  _globals['_LISTBOARDSREQUEST']._serialized_end=1869
+  _globals['_LISTBOARDSRESPONSE']._serialized_start=1871
+  _globals['_LISTBOARDSRESPONSE']._serialized_end=1984
+  _globals['_WATCHBOARDREQUEST']._serialized_start=1987
+  _globals['_WATCHBOARDREQUEST']._serialized_end=2185
+  _globals['_WATCHBOARDRESPONSE']._serialized_start=2187
+  _globals['_WATCHBOARDRESPONSE']._serialized_end=2249
+  _globals['_BOARDS']._serialized_start=2252
+  _globals['_BOARDS']._serialized_end=2776
 # @@protoc_insertion_point(module_scope)

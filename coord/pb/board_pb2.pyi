@@ -37,7 +37,7 @@ class BoardEntry(_message.Message):
     def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ..., version: _Optional[int] = ..., written_unix_ms: _Optional[int] = ..., author: _Optional[_Union[BoardAuthor, _Mapping]] = ...) -> None: ...
 
 class WriteBoardRequest(_message.Message):
-    __slots__ = ("header", "board", "workflow_id", "key", "value", "delete", "clear", "expected_version", "call", "is_update")
+    __slots__ = ("header", "board", "workflow_id", "key", "value", "delete", "clear", "expected_version", "call", "is_update", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     BOARD_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
@@ -48,6 +48,7 @@ class WriteBoardRequest(_message.Message):
     EXPECTED_VERSION_FIELD_NUMBER: _ClassVar[int]
     CALL_FIELD_NUMBER: _ClassVar[int]
     IS_UPDATE_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     board: str
     workflow_id: str
@@ -58,7 +59,8 @@ class WriteBoardRequest(_message.Message):
     expected_version: int
     call: _journal_pb2.JournalCall
     is_update: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., delete: _Optional[bool] = ..., clear: _Optional[bool] = ..., expected_version: _Optional[int] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., is_update: _Optional[bool] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., delete: _Optional[bool] = ..., clear: _Optional[bool] = ..., expected_version: _Optional[int] = ..., call: _Optional[_Union[_journal_pb2.JournalCall, _Mapping]] = ..., is_update: _Optional[bool] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class WriteBoardResponse(_message.Message):
     __slots__ = ("header", "recorded", "applied", "version", "existed")

@@ -102,7 +102,7 @@ class ScheduleInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., state: _Optional[str] = ..., explanation: _Optional[str] = ..., paused: _Optional[bool] = ..., author: _Optional[str] = ..., next_unix_ms: _Optional[_Iterable[int]] = ..., last_run_id: _Optional[str] = ..., last_due_unix_ms: _Optional[int] = ..., last_run_is_workflow: _Optional[bool] = ..., started: _Optional[int] = ..., skipped: _Optional[int] = ..., missed: _Optional[int] = ..., last_error: _Optional[str] = ..., backfill_start_unix_ms: _Optional[int] = ..., backfill_end_unix_ms: _Optional[int] = ..., workflow_name: _Optional[str] = ..., retired_by: _Optional[str] = ...) -> None: ...
 
 class PutScheduleRequest(_message.Message):
-    __slots__ = ("header", "name", "spec", "paused", "version", "same_as", "declared_in")
+    __slots__ = ("header", "name", "spec", "paused", "version", "same_as", "declared_in", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
@@ -110,6 +110,7 @@ class PutScheduleRequest(_message.Message):
     VERSION_FIELD_NUMBER: _ClassVar[int]
     SAME_AS_FIELD_NUMBER: _ClassVar[int]
     DECLARED_IN_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
     spec: ScheduleSpec
@@ -117,7 +118,8 @@ class PutScheduleRequest(_message.Message):
     version: _deployment_pb2.AppVersion
     same_as: ScheduleSpec
     declared_in: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., paused: _Optional[bool] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., same_as: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., declared_in: _Optional[_Iterable[str]] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., spec: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., paused: _Optional[bool] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., same_as: _Optional[_Union[ScheduleSpec, _Mapping]] = ..., declared_in: _Optional[_Iterable[str]] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class PutScheduleResponse(_message.Message):
     __slots__ = ("header", "outcome")
@@ -196,14 +198,16 @@ class ResumeScheduleResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class TriggerScheduleRequest(_message.Message):
-    __slots__ = ("header", "name", "force")
+    __slots__ = ("header", "name", "force", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
     force: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., force: _Optional[bool] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class TriggerScheduleResponse(_message.Message):
     __slots__ = ("header", "run_id")
@@ -214,18 +218,20 @@ class TriggerScheduleResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run_id: _Optional[str] = ...) -> None: ...
 
 class BackfillScheduleRequest(_message.Message):
-    __slots__ = ("header", "name", "start_unix_ms", "end_unix_ms", "cancel")
+    __slots__ = ("header", "name", "start_unix_ms", "end_unix_ms", "cancel", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     START_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     END_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     CANCEL_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
     start_unix_ms: int
     end_unix_ms: int
     cancel: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., start_unix_ms: _Optional[int] = ..., end_unix_ms: _Optional[int] = ..., cancel: _Optional[bool] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., start_unix_ms: _Optional[int] = ..., end_unix_ms: _Optional[int] = ..., cancel: _Optional[bool] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class BackfillScheduleResponse(_message.Message):
     __slots__ = ("header", "runs")
@@ -236,12 +242,14 @@ class BackfillScheduleResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., runs: _Optional[int] = ...) -> None: ...
 
 class DeleteScheduleRequest(_message.Message):
-    __slots__ = ("header", "name")
+    __slots__ = ("header", "name", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class DeleteScheduleResponse(_message.Message):
     __slots__ = ("header",)

@@ -136,7 +136,7 @@ class Needs(_message.Message):
     def __init__(self, requirements: _Optional[_Iterable[_Union[Requirement, _Mapping]]] = ..., resources: _Optional[_Mapping[str, int]] = ..., limits: _Optional[_Mapping[str, int]] = ..., concurrency_key: _Optional[str] = ..., concurrency_limit: _Optional[int] = ..., fairness_key: _Optional[str] = ..., concurrency_strategy: _Optional[_Union[ConcurrencyStrategy, str]] = ..., affinity_key: _Optional[str] = ..., affinity_wait_ms: _Optional[int] = ..., exclusive: _Optional[bool] = ...) -> None: ...
 
 class SetLimitRequest(_message.Message):
-    __slots__ = ("header", "name", "slots", "rate", "budget", "breaker", "by", "month_offsets", "version", "declarer")
+    __slots__ = ("header", "name", "slots", "rate", "budget", "breaker", "by", "month_offsets", "version", "declarer", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
@@ -147,6 +147,7 @@ class SetLimitRequest(_message.Message):
     MONTH_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     DECLARER_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
     slots: int
@@ -157,7 +158,8 @@ class SetLimitRequest(_message.Message):
     month_offsets: _containers.RepeatedScalarFieldContainer[int]
     version: _deployment_pb2.AppVersion
     declarer: LimitDeclarer
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., slots: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., by: _Optional[str] = ..., month_offsets: _Optional[_Iterable[int]] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., declarer: _Optional[_Union[LimitDeclarer, _Mapping]] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., slots: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., by: _Optional[str] = ..., month_offsets: _Optional[_Iterable[int]] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., declarer: _Optional[_Union[LimitDeclarer, _Mapping]] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class LimitDeclarer(_message.Message):
     __slots__ = ("queue", "is_restart")
@@ -174,16 +176,18 @@ class SetLimitResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class SetKeyBudgetRequest(_message.Message):
-    __slots__ = ("header", "name", "key", "amount")
+    __slots__ = ("header", "name", "key", "amount", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
     key: str
     amount: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., key: _Optional[str] = ..., amount: _Optional[int] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., key: _Optional[str] = ..., amount: _Optional[int] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class SetKeyBudgetResponse(_message.Message):
     __slots__ = ("header",)

@@ -753,14 +753,16 @@ class PauseTaskResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ...) -> None: ...
 
 class SetTaskPriorityRequest(_message.Message):
-    __slots__ = ("header", "task_id", "priority")
+    __slots__ = ("header", "task_id", "priority", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
     priority: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., priority: _Optional[int] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., priority: _Optional[int] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class SetTaskPriorityResponse(_message.Message):
     __slots__ = ("header", "state")
@@ -771,12 +773,14 @@ class SetTaskPriorityResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ...) -> None: ...
 
 class RetryTaskRequest(_message.Message):
-    __slots__ = ("header", "task_id")
+    __slots__ = ("header", "task_id", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class RetryTaskResponse(_message.Message):
     __slots__ = ("header", "state")
@@ -1021,7 +1025,7 @@ class PauseQueueResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class SetQueueRequest(_message.Message):
-    __slots__ = ("header", "queue", "quota_tasks", "quota_bytes", "policy", "weights", "retries_per_minute", "order", "ageing_ms", "speeds", "fairness_charge", "placement", "placement_seed", "events_topic")
+    __slots__ = ("header", "queue", "quota_tasks", "quota_bytes", "policy", "weights", "retries_per_minute", "order", "ageing_ms", "speeds", "fairness_charge", "placement", "placement_seed", "events_topic", "expected")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1043,6 +1047,7 @@ class SetQueueRequest(_message.Message):
     PLACEMENT_FIELD_NUMBER: _ClassVar[int]
     PLACEMENT_SEED_FIELD_NUMBER: _ClassVar[int]
     EVENTS_TOPIC_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     queue: str
     quota_tasks: int
@@ -1057,7 +1062,8 @@ class SetQueueRequest(_message.Message):
     placement: PlacementPolicy
     placement_seed: int
     events_topic: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., quota_tasks: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., policy: _Optional[_Union[RetentionPolicy, str]] = ..., weights: _Optional[_Mapping[str, int]] = ..., retries_per_minute: _Optional[int] = ..., order: _Optional[_Union[OrderPolicy, str]] = ..., ageing_ms: _Optional[int] = ..., speeds: _Optional[_Iterable[int]] = ..., fairness_charge: _Optional[_Union[FairnessCharge, str]] = ..., placement: _Optional[_Union[PlacementPolicy, str]] = ..., placement_seed: _Optional[int] = ..., events_topic: _Optional[str] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., quota_tasks: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., policy: _Optional[_Union[RetentionPolicy, str]] = ..., weights: _Optional[_Mapping[str, int]] = ..., retries_per_minute: _Optional[int] = ..., order: _Optional[_Union[OrderPolicy, str]] = ..., ageing_ms: _Optional[int] = ..., speeds: _Optional[_Iterable[int]] = ..., fairness_charge: _Optional[_Union[FairnessCharge, str]] = ..., placement: _Optional[_Union[PlacementPolicy, str]] = ..., placement_seed: _Optional[int] = ..., events_topic: _Optional[str] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class SetQueueResponse(_message.Message):
     __slots__ = ("header",)

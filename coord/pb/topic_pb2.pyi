@@ -151,14 +151,16 @@ class PutTopicResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., created: _Optional[bool] = ...) -> None: ...
 
 class DeleteTopicRequest(_message.Message):
-    __slots__ = ("header", "topic", "force")
+    __slots__ = ("header", "topic", "force", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     topic: str
     force: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., force: _Optional[bool] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class DeleteTopicResponse(_message.Message):
     __slots__ = ("header", "deleted")
@@ -304,14 +306,16 @@ class SubscribeResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., created: _Optional[bool] = ...) -> None: ...
 
 class UnsubscribeRequest(_message.Message):
-    __slots__ = ("header", "topic", "subscription")
+    __slots__ = ("header", "topic", "subscription", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     topic: str
     subscription: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class UnsubscribeResponse(_message.Message):
     __slots__ = ("header", "deleted")
@@ -434,7 +438,7 @@ class ListDeadLettersResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., dead_letters: _Optional[_Iterable[_Union[DeadLetter, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class RedriveMessagesRequest(_message.Message):
-    __slots__ = ("header", "topic", "subscription", "offsets", "after_offset", "discard", "repeat_effects")
+    __slots__ = ("header", "topic", "subscription", "offsets", "after_offset", "discard", "repeat_effects", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
@@ -442,6 +446,7 @@ class RedriveMessagesRequest(_message.Message):
     AFTER_OFFSET_FIELD_NUMBER: _ClassVar[int]
     DISCARD_FIELD_NUMBER: _ClassVar[int]
     REPEAT_EFFECTS_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     topic: str
     subscription: str
@@ -449,7 +454,8 @@ class RedriveMessagesRequest(_message.Message):
     after_offset: int
     discard: bool
     repeat_effects: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., after_offset: _Optional[int] = ..., discard: _Optional[bool] = ..., repeat_effects: _Optional[bool] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., after_offset: _Optional[int] = ..., discard: _Optional[bool] = ..., repeat_effects: _Optional[bool] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class RedriveMessagesResponse(_message.Message):
     __slots__ = ("header", "affected", "next_after_offset")

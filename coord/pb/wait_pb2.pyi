@@ -43,7 +43,7 @@ class SuspendResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., ended: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ..., kept_alive: _Optional[bool] = ...) -> None: ...
 
 class SignalRequest(_message.Message):
-    __slots__ = ("header", "task_id", "name", "value", "signal_id", "receipt", "follow_replaced")
+    __slots__ = ("header", "task_id", "name", "value", "signal_id", "receipt", "follow_replaced", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -51,6 +51,7 @@ class SignalRequest(_message.Message):
     SIGNAL_ID_FIELD_NUMBER: _ClassVar[int]
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
     FOLLOW_REPLACED_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
     name: str
@@ -58,7 +59,8 @@ class SignalRequest(_message.Message):
     signal_id: str
     receipt: _common_pb2.Receipt
     follow_replaced: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., name: _Optional[str] = ..., value: _Optional[bytes] = ..., signal_id: _Optional[str] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ..., follow_replaced: _Optional[bool] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., name: _Optional[str] = ..., value: _Optional[bytes] = ..., signal_id: _Optional[str] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ..., follow_replaced: _Optional[bool] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class SignalResponse(_message.Message):
     __slots__ = ("header", "known", "woken")

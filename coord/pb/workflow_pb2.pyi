@@ -934,16 +934,18 @@ class ExplainWorkflowResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., summary: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeReason, _Mapping]]] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., lead: _Optional[_Union[_scheduling_pb2.Lead, _Mapping]] = ...) -> None: ...
 
 class SignalWorkflowRequest(_message.Message):
-    __slots__ = ("header", "id", "signal", "receipt")
+    __slots__ = ("header", "id", "signal", "receipt", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     SIGNAL_FIELD_NUMBER: _ClassVar[int]
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     id: str
     signal: WorkflowSignal
     receipt: _common_pb2.Receipt
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., signal: _Optional[_Union[WorkflowSignal, _Mapping]] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., signal: _Optional[_Union[WorkflowSignal, _Mapping]] = ..., receipt: _Optional[_Union[_common_pb2.Receipt, _Mapping]] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class SignalWorkflowResponse(_message.Message):
     __slots__ = ("header", "existed")
@@ -1002,7 +1004,7 @@ class ControlWorkflowResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[WorkflowState, str]] = ...) -> None: ...
 
 class ControlNodeRequest(_message.Message):
-    __slots__ = ("header", "id", "node", "control", "result", "facts", "reason", "items")
+    __slots__ = ("header", "id", "node", "control", "result", "facts", "reason", "items", "expected")
     class FactsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1018,6 +1020,7 @@ class ControlNodeRequest(_message.Message):
     FACTS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     ITEMS_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     id: str
     node: str
@@ -1026,7 +1029,8 @@ class ControlNodeRequest(_message.Message):
     facts: _containers.MessageMap[str, FactValue]
     reason: str
     items: _containers.RepeatedCompositeFieldContainer[MapItem]
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., control: _Optional[_Union[NodeControl, str]] = ..., result: _Optional[bytes] = ..., facts: _Optional[_Mapping[str, FactValue]] = ..., reason: _Optional[str] = ..., items: _Optional[_Iterable[_Union[MapItem, _Mapping]]] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., control: _Optional[_Union[NodeControl, str]] = ..., result: _Optional[bytes] = ..., facts: _Optional[_Mapping[str, FactValue]] = ..., reason: _Optional[str] = ..., items: _Optional[_Iterable[_Union[MapItem, _Mapping]]] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class ControlNodeResponse(_message.Message):
     __slots__ = ("header", "state")
@@ -1037,14 +1041,16 @@ class ControlNodeResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[NodeState, str]] = ...) -> None: ...
 
 class RedriveWorkflowRequest(_message.Message):
-    __slots__ = ("header", "id", "reason")
+    __slots__ = ("header", "id", "reason", "expected")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     id: str
     reason: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+    expected: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., reason: _Optional[str] = ..., expected: _Optional[int] = ...) -> None: ...
 
 class RedriveWorkflowResponse(_message.Message):
     __slots__ = ("header", "redriven")

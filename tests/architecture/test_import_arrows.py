@@ -23,6 +23,7 @@ SHARED = (
     "coord.common.escapes",
     "coord.common.exact_json",
     "coord.common.findings",
+    "coord.common.fingerprints",
     "coord.common.following_wait",
     "coord.common.gating",
     "coord.common.journal_keys",
@@ -52,6 +53,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.common.checksum": (),
     "coord.common.cron": (),
     "coord.common.findings": (),
+    "coord.common.fingerprints": (),
     "coord.common.following_wait": (),
     "coord.common.gating": (),
     "coord.common.histogram": (),
@@ -392,7 +394,7 @@ ENTRY_POINTS = {
     *("coord.core.digest", "coord.core.domains", "coord.core.fences", "coord.core.invariants"),
     *("coord.core.legacy", "coord.core.machine", "coord.core.restore", "coord.core.snapshot"),
     "agentnode.replay.choosing",
-    *("coord.core.growth", "coord.core.reserves"),
+    *("coord.core.growth", "coord.core.preconditions", "coord.core.reserves"),
 }
 # Every domain may import these, although they name the types of domains up to the given one.
 JOINING_MODULES = {

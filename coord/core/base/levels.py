@@ -362,6 +362,8 @@ SPARING_LEVEL: Final = 15
 """New refusals apply, except to the runs that `coord.core.tasks.sparing` marks."""
 REQUEST_IDS_LEVEL: Final = 15
 """Approval nodes have request IDs, and a decision on a repeated request needs its ID."""
+PRECONDITIONS_LEVEL: Final = 15
+"""Retries, skips, signals, deletions and settings can be conditional on what the caller saw."""
 GATING_LEVEL: Final = 15
 """A new definition is refused if a node ignores the decision of an approval that it follows."""
 LIVE_WAITS_LEVEL: Final = 15

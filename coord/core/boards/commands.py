@@ -6,6 +6,7 @@ restarts, and only under the task's current lease."""
 from __future__ import annotations
 
 import json
+from dataclasses import field
 from typing import Final
 
 from coord.common.pointers import POINTER_BYTES
@@ -66,6 +67,7 @@ class WriteBoard:
     expected_version: int | None = None
     call: JournalCall | None = None
     is_update: bool = False
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
     @property
     def task_id(self) -> str:

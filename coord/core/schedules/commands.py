@@ -134,6 +134,7 @@ class PutSchedule:
     version: AppVersion | None = field(default=None, hash=False)  # that declares it
     same_as: Timing | None = field(default=None, hash=False)  # it has the same due times
     declared_in: tuple[str, ...] = field(default=(), hash=False)  # see `Declarer.queues`
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 class SchedulePut(NamedTuple):
@@ -402,6 +403,7 @@ class DeleteSchedule:
     """Delete a schedule. Its runs continue."""
 
     name: str
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 def _delete(ctx: Context, tables: ScheduleTables, command: DeleteSchedule) -> Rejected | Done:
@@ -430,6 +432,7 @@ class TriggerSchedule:
 
     name: str
     force: bool = False
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 class ScheduleTriggered(NamedTuple):
@@ -480,6 +483,7 @@ class BackfillSchedule:
     start_unix_ms: int = 0
     end_unix_ms: int = 0
     cancel: bool = False
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 class BackfillBegun(NamedTuple):

@@ -122,6 +122,7 @@ class SetLimit:
     hard: bool = False
     declarer: LimitDeclarer | None = field(default=None, hash=False)
     checked: bool = False
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 def _validate_set_limit(command: SetLimit, level: int) -> Rejected | None:

@@ -5,6 +5,7 @@ Overrides have their own table, because the row of a key is evicted when the key
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import field
 from typing import Final
 
 from coord.common.records import dataclass
@@ -29,6 +30,7 @@ class SetKeyBudget:
     name: str
     key: str
     amount: int | None = None
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 def _validate(command: SetKeyBudget, level: int) -> Rejected | None:

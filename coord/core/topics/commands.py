@@ -182,6 +182,7 @@ class DeleteTopic:
 
     topic: str
     force: bool = field(default=False, hash=False)
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 def _validate_delete(command: DeleteTopic, level: int) -> Rejected | None:

@@ -161,6 +161,7 @@ class Unsubscribe:
 
     topic: str
     subscription: str
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 def _unsubscribe(ctx: Context, tables: TopicTables, command: Unsubscribe) -> Deleted:
@@ -305,6 +306,7 @@ class RedriveMessages:
     after_offset: int = 0
     discard: bool = False
     repeat_effects: bool = False
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 class MessagesRedriven(NamedTuple):

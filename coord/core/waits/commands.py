@@ -293,6 +293,7 @@ class SignalTask:
     signal_id: str
     receipt: Receipt | None = None
     follow_replaced: bool = field(default=False, hash=False)
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 class Signalled(NamedTuple):

@@ -26,9 +26,18 @@ class BoardKind(Kind):
 
 
 def _write(m: pb.WriteBoardRequest) -> WriteBoard:
-    expected = m.expected_version if m.HasField("expected_version") else None
+    version = m.expected_version if m.HasField("expected_version") else None
     return WriteBoard(
-        m.board, m.workflow_id, m.key, m.value, m.delete, m.clear, expected, call_in(m), m.is_update
+        m.board,
+        m.workflow_id,
+        m.key,
+        m.value,
+        m.delete,
+        m.clear,
+        version,
+        call_in(m),
+        m.is_update,
+        m.expected,
     )
 
 

@@ -61,6 +61,7 @@ def _put(m: pb.PutScheduleRequest) -> PutSchedule:
         app_version_in(m),
         _timing_in(m.same_as) if m.HasField("same_as") else None,
         tuple(m.declared_in[: MAX_DECLARER_QUEUES + 1]),  # enough to be refused
+        m.expected,
     )
 
 

@@ -108,6 +108,7 @@ def _set_limit(m: pb.SetLimitRequest) -> SetLimit:
         hard=budget.hard,
         checked=budget.checked,
         declarer=LimitDeclarer(by.queue, by.is_restart) if m.HasField("declarer") else None,
+        expected=m.expected,
     )
 
 

@@ -28,6 +28,7 @@ from coord.core.kv.writes import KvPut, KvPutReply
 from coord.core.locks.commands import AcquireLock, JoinLock
 from coord.core.machine import Machine
 from coord.core.mailboxes.settings import SetAgent
+from coord.core.preconditions import FINGERPRINTS
 from coord.core.run_locks.commands import EnterLock
 from coord.core.schedules.commands import PutSchedule, ScheduledWorkflow
 from coord.core.schedules.records import Timing
@@ -120,6 +121,7 @@ MAY_CHANGE = {
     (PutDefinition, "is_spared"),
     (DeleteTopic, "force"),
     (PutUser, "force"),
+    *((command, "expected") for command in FINGERPRINTS),
     # The leader adds these.
     (SubmitTasks, "readings"),
     (PutSchedule, "same_as"),

@@ -4,6 +4,7 @@ Only its rank changes. It keeps its waiting time, its timers and its turn in an 
 
 from __future__ import annotations
 
+from dataclasses import field
 from itertools import islice
 from typing import Final
 
@@ -30,6 +31,7 @@ class SetTaskPriority:
 
     task_id: str
     priority: int
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 def check_priority(priority: int) -> Rejected | None:

@@ -4,6 +4,7 @@ namespace."""
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import field
 from itertools import islice
 from typing import Final
 
@@ -80,6 +81,7 @@ class SetQueue:
     placement: int = 0  # a `PlacementPolicy`
     placement_seed: int | None = None
     events_topic: str | None = None  # "": none
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 def _validate_set_queue(command: SetQueue, level: int) -> Rejected | None:

@@ -362,6 +362,7 @@ class RetryTask:
     """Return a dead or cancelled task to its queue, with fresh attempts."""
 
     task_id: str
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 def _validate_retry(command: RetryTask, level: int) -> Rejected | None:

@@ -4,6 +4,7 @@ completing one of its nodes."""
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import field
 from enum import IntEnum
 from typing import Final
 
@@ -84,6 +85,7 @@ class SignalWorkflow:
     value: bytes
     signal_id: str
     receipt: Receipt | None = None
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 class WorkflowSignalled(NamedTuple):
@@ -236,6 +238,7 @@ class ControlNode:
     facts: Facts = ()
     reason: str = ""
     items: tuple[CommittedItem, ...] = ()
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 _NODE_CONTROLS: Final = frozenset(int(one) for one in NodeControl)

@@ -7,6 +7,7 @@ A read-only survey of the whole tree comes first, so a resume is refused or acce
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import field
 from itertools import islice
 from typing import Any, Final
 
@@ -94,6 +95,7 @@ class RedriveWorkflow:
 
     id: str
     reason: str = ""
+    expected: int = field(default=0, hash=False)  # see `coord.core.preconditions`
 
 
 class WorkflowRedriven(NamedTuple):

@@ -277,11 +277,11 @@ def node_shape(state: State, workflow_id: str, name: str, namespace: str) -> Nod
 
 
 def request_id_of(state: State, workflow_id: str, name: str, namespace: str) -> int:
-    """Return the ID of the latest request of an approval that exists, or 0."""
+    """Return the ID of the latest question of a node that exists, or 0."""
     tables = flow_tables(state)
     workflow = tables.workflows[tables.by_name[namespace, workflow_id]]
     node = tables.nodes.get((workflow.serial, tables.graph(workflow).places[name]))
-    return 0 if node is None else node.request_id
+    return 0 if node is None else node.question_id
 
 
 def _kind_name(node: Node) -> str:

@@ -349,6 +349,12 @@ class FlowNode:
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 
+    @property
+    def question_id(self) -> int:
+        """The ID of an approval's latest request, or of the question about dead tasks, or 0. Each
+        retry changes `mod_revision`, and the other items of a map do not."""
+        return self.mod_revision if self.asks else self.request_id
+
     def is_to_redo(self, unit: int) -> bool:
         """Return whether a resumed map has yet to reach one of its tasks."""
         return self.tasks is not None and unit >= len(self.tasks) - self.redo

@@ -251,6 +251,7 @@ def _set_queue(m: task_pb2.SetQueueRequest) -> SetQueue:
         m.placement,
         m.placement_seed if m.HasField("placement_seed") else None,
         m.events_topic if m.HasField("events_topic") else None,
+        m.expected,
     )
 
 

@@ -83,7 +83,7 @@ ROWS: Final = (
         WaitKind.SIGNAL_TASK,
         SignalTask,
         lambda m: SignalTask(
-            m.task_id, m.name, m.value, m.signal_id, receipt_in(m), m.follow_replaced
+            m.task_id, m.name, m.value, m.signal_id, receipt_in(m), m.follow_replaced, m.expected
         ),
         reply=Signalled,
         level=JOURNALS_LEVEL,

@@ -96,12 +96,12 @@ def _start(m: pb.StartWorkflowRequest) -> StartWorkflow:
 
 def _signal(m: pb.SignalWorkflowRequest) -> SignalWorkflow:
     signal = m.signal
-    return SignalWorkflow(m.id, signal.name, signal.value, signal.id, receipt_in(m))
+    return SignalWorkflow(m.id, signal.name, signal.value, signal.id, receipt_in(m), m.expected)
 
 
 def _control_node(m: pb.ControlNodeRequest) -> ControlNode:
     facts, items = facts_in(m.facts), items_in(m.items)
-    return ControlNode(m.id, m.node, m.control, m.result, facts, m.reason, items)
+    return ControlNode(m.id, m.node, m.control, m.result, facts, m.reason, items, m.expected)
 
 
 def _upgrade(m: pb.UpgradeWorkflowRequest) -> UpgradeWorkflow:

@@ -67,7 +67,7 @@ def workflow_response(
 
 def _live_node(state: State, workflow_id: str, info: NodeInfo, namespace: str) -> pb.WorkflowNode:
     message = node_message(info, node_shape(state, workflow_id, info.name, namespace))
-    if message.kind == "approve":
+    if message.kind == "approve" or message.asks:
         message.request_id = request_id_of(state, workflow_id, info.name, namespace)
     return message
 
