@@ -197,7 +197,7 @@ async def test_every_action_of_an_operator() -> None:
         await follow(tab, show.key)
         await follow(tab, f"Revision {first.revision}")
         await client.kv.put(show.key, "unseen")
-        await act(tab, f"Revert to revision {first.revision}", "it was not reverted")
+        await act(tab, f"Revert to revision {first.revision}", "so the action was refused")
         await tab.page.reload()
         await tab.sees("unseen")
         await act(tab, f"Revert to revision {first.revision}", "Reverted the key")

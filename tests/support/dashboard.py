@@ -12,6 +12,7 @@ from typing import Any
 import httpx
 
 from coord.testing import LocalCluster
+from coord.web.dashboard import subjects
 from tests.support.web import web_client
 
 _VOID = {"input", "img", "meta", "link", "br", "hr"}
@@ -124,6 +125,11 @@ class Dashboard:
         inputs = [one.attrs for one in form.all("input") if one.attrs.get("type") != "checkbox"]
         given = {str(one["name"]): one.get("value") or "" for one in inputs}
         return await self.act(str(form.attrs["action"]), status=status, **{**given, **fields})
+
+    async def retry(self, task_id: str, **fields: Any) -> dict[str, Any]:
+        """Retry a task as it is now, even if its page offers a better remedy."""
+        seen = subjects.task(await self.cluster.client.tasks.get(task_id)).seen
+        return await self.act("task/retry", id=task_id, seen=seen, **fields)
 
     async def log_in(self, token: str = "", **fields: str) -> httpx.Response:
         """Log in with a token, or with `user` and `password`."""

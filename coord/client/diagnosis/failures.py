@@ -69,7 +69,7 @@ class Failure(NamedTuple):
     acted_on: tuple[AnyRun, ...] = ()
     locked_out: tuple[Task, ...] = ()
     fix_commands: tuple[str, ...] = ()
-    moved: str = ""
+    moved: Task | None = None
     paid: str = ""  # names the paid steps that `rerun` repeats
 
     @property
@@ -199,7 +199,7 @@ async def diagnose_failure(client: Client, run: AnyRun) -> Failure:
     if failure.is_final:
         fix, retried = failure._commands(latest=is_pinned), list(failure.retried)
     moved = _moved_with(retried[0], upward) if is_pinned and retried else None
-    return failure._replace(fix_commands=tuple(fix), moved=moved.task_id if moved else "")
+    return failure._replace(fix_commands=tuple(fix), moved=moved)
 
 
 async def failed_receiver(client: Client, run: AnyRun) -> Task | None:

@@ -17,6 +17,7 @@ from coord.common.escapes import escape_text
 from coord.web.context import Web
 from coord.web.dashboard import login
 from coord.web.dashboard.cookies import Cookies
+from coord.web.dashboard.guard import StalePageError
 from coord.web.dashboard.pages import SECTIONS
 from coord.web.dashboard.rendering import HEADERS, render, static_file
 from coord.web.dashboard.section import Handler, Page
@@ -33,10 +34,12 @@ _HEADINGS: Final = {
     400: "Invalid request",
     403: "Permission denied",
     404: "Not found",
+    409: "The action was refused",
     503: "The cluster is unavailable",
     504: "The cluster is unavailable",
 }
 _RETRY_MS: Final = 2_000
+_NOT_TYPED: Final = frozenset({"csrf", "once", "decision", "listed", "reviewed", "seen"})
 
 
 def routes(web: Web) -> Sequence[BaseRoute]:
@@ -88,8 +91,10 @@ class _Dashboard:
     async def act(self, handle: Handler, request: Request) -> Response:
         visit = Visit(request)
         wants_json = "application/json" in request.headers.get("accept", "")
+        typed: list[tuple[str, str]] = []
         try:
             await login.read_trusted_form(visit, visit.settings.max_body_bytes)
+            typed = [(name, text) for name, text in visit.form if text and name not in _NOT_TYPED]
             if visit.settings.read_only:
                 raise PermissionDeniedError("this dashboard is read-only", "PERMISSION_DENIED")
             async with self._connected(visit):
@@ -102,6 +107,10 @@ class _Dashboard:
                 message += " The action may have taken effect, so check before you repeat it."
             if wants_json:
                 return JSONResponse({"message": escape_text(message)}, status, HEADERS)
+            if typed or status == 409:
+                title = _HEADINGS.get(status, "The request failed")
+                context = {"title": title, "message": message, "typed": typed}
+                return _render(visit, "refused", context, status)
             return _error_page(visit, status, message)
         done = Done(outcome) if isinstance(outcome, str) else outcome
         if wants_json:
@@ -126,6 +135,8 @@ def _described(error: CoordError | ValueError) -> tuple[int, str]:
     """Return an error's HTTP status, and its message as a sentence."""
     text = str(error)
     status = http_status(error) if isinstance(error, CoordError) else 400
+    if isinstance(error, StalePageError):
+        status = 409
     return status, f"{text[:1].upper()}{text[1:].removesuffix('.')}."
 
 

@@ -13,6 +13,7 @@ from typing import Final
 
 from coord.client import (
     Blocker,
+    LimitInfo,
     LimitKey,
     LockHolder,
     NodeReason,
@@ -37,10 +38,9 @@ from coord.client.diagnosis.waits import find_held_descendant
 from coord.client.tasks.parked import is_resolvable
 from coord.common.advice import command_line
 from coord.common.causes import NO_LEAD, Lead
-from coord.web.dashboard import formats
+from coord.web.dashboard import formats, subjects
 from coord.web.dashboard.failures import failure_links, run_link
-from coord.web.dashboard.links import Input, Link, Remedy, sentence
-from coord.web.dashboard.settings_form import fingerprint
+from coord.web.dashboard.links import Input, Link, Remedy, redrive_remedy, sentence
 from coord.web.dashboard.visit import Visit
 
 MAX_RUNS: Final = 8
@@ -98,13 +98,15 @@ def release_remedy(kind: str, name: str, holder: LockHolder | WaitLink) -> Remed
     )
 
 
-def signal_remedy(kind: str, run_id: str, name: str = "") -> Remedy:
-    """Return the button that sends a signal to a "task" or "workflow"."""
+def signal_remedy(kind: str, run_id: str, name: str = "", **wait: str) -> Remedy:
+    """Return the button that sends a signal to a "task" or "workflow". With the fields that
+    identify a `wait`, it answers only that one."""
     inputs = (
         Input("name", "Signal", name, required=True),
         Input("value", "Value", type="textarea", hint="JSON. Leave it empty to send null."),
     )
-    return Remedy("Send signal", f"{kind}/signal", {"id": run_id}, inputs)
+    action = f"{kind}/{'answer' if wait else 'signal'}"
+    return Remedy("Send signal", action, {"id": run_id, **wait}, inputs)
 
 
 def _joined(link: Link, causes: Sequence[Link]) -> list[Link]:
@@ -196,7 +198,8 @@ class _Walk:
             return [Remedy("Resolve…", href=self._url("resolve", id=task.task_id))]
         if why.state is TaskState.SUSPENDED:
             names = [name for name in task.waits_for if not name.startswith("$")]
-            signals = [signal_remedy("task", task.task_id, names[0])] if names else []
+            seen = subjects.task(task).seen
+            signals = [signal_remedy("task", task.task_id, names[0], seen=seen)] if names else []
             return [*self._reviews(task), *signals]
         if why.state is TaskState.DEAD and "BLOCKS_KEY" in why.reasons:
             question = "The task is given up, and the next task with its key starts."
@@ -355,7 +358,7 @@ class _Walk:
         if part == "budget" and limit.by and task:
             own = await self._client.limits.get_key(name, task.labels.get(limit.by, ""))
             if own.overridden:  # raising the limit's amount would not help
-                return replace(link, remedies=[_raise_key_budget(name, own)])
+                return replace(link, remedies=[_raise_key_budget(limit, own)])
         now = {
             "slots": limit.slots,
             "budget": limit.budget.amount if limit.budget else None,
@@ -369,7 +372,7 @@ class _Walk:
             else ""
         )
         amount = Input(part, f"New {part}", max(1, 2 * now), "number", f"Now {now:,}{per}.", True)
-        fields = {"name": name, "seen": fingerprint({part: now})}
+        fields = {"name": name, "seen": subjects.limit_part(limit, part).seen}
         remedy = Remedy(f"Raise {part}", "limit/raise", fields, [amount])
         return replace(link, remedies=[remedy])
 
@@ -401,19 +404,18 @@ class _Walk:
             )
         if why.state in _RESUMABLE:
             if resumable := why.lead.remedy == "REDRIVE":
-                redrive = Remedy("Retry workflow", "workflow/redrive", {"id": run_id})
                 text = text.rpartition(" Resume it with")[0]
-                link = replace(link, text=f"It {text}", remedies=[redrive])
+                link = replace(link, text=f"It {text}", remedies=[redrive_remedy(workflow)])
             failed = [one for one in workflow.nodes if one.state is NodeState.FAILED]
-            links = [self._failed(run_id, one, resumable) for one in failed[:_MAX_BRANCHES]]
+            links = [self._failed(workflow, one, resumable) for one in failed[:_MAX_BRANCHES]]
             return _joined(link, await self._with_failure(workflow, links))
         if node:
-            return await self._upstream(run_id, nodes, reasons, why.node_leads, node)
+            return await self._upstream(workflow, nodes, reasons, why.node_leads, node)
         started = [one for one in nodes.values() if one.state in _STARTED]
         started.sort(key=lambda one: one.name not in reasons)  # those that wait come first
         causes: list[Link] = []
         for one in started[:_MAX_BRANCHES]:
-            causes += await self._node(run_id, one, reasons.get(one.name), why.node_leads)
+            causes += await self._node(workflow, one, reasons.get(one.name), why.node_leads)
         if any(one.asks for one in started):
             causes = await self._with_failure(workflow, causes)
         return _joined(link, causes)
@@ -435,7 +437,7 @@ class _Walk:
 
     async def _upstream(
         self,
-        run_id: str,
+        workflow: Workflow,
         nodes: Mapping[str, WorkflowNode],
         reasons: dict[str, NodeReason],
         leads: Mapping[str, Lead],
@@ -445,27 +447,32 @@ class _Walk:
         links: list[Link] = []
         while (why := reasons.pop(name, None)) and why.waits_for:
             text = sentence(f"{why.reason}: {formats.gist(', '.join(why.waits_for))}")
-            links.append(self._node_link(run_id, name, text))
+            links.append(self._node_link(workflow.workflow_id, name, text))
             name = next((one for one in why.waits_for if one in reasons), why.waits_for[0])
-        cause = await self._node(run_id, nodes[name], why, leads) if name in nodes else []
+        cause = await self._node(workflow, nodes[name], why, leads) if name in nodes else []
         return [*links[:_MAX_UPSTREAM], *cause]
 
     def _node_link(self, run_id: str, name: str, text: str, tone: str = "wait") -> Link:
         return Link(f"Node {name}", text, self._url("workflow", id=run_id, node=name), tone=tone)
 
-    def _failed(self, run_id: str, node: WorkflowNode, resumable: bool) -> Link:
+    def _failed(self, workflow: Workflow, node: WorkflowNode, resumable: bool) -> Link:
         text = sentence(formats.gist(node.error or "it has failed", 400))
-        retry = Remedy("Retry node", "workflow/retry", {"id": run_id, "node": node.name})
-        link = self._node_link(run_id, node.name, text, "bad")
+        retry = Remedy("Retry node", "workflow/retry", _node_fields(workflow, node))
+        link = self._node_link(workflow.workflow_id, node.name, text, "bad")
         return replace(link, remedies=[retry] if resumable else [], root=True)
 
     async def _node(
-        self, run_id: str, node: WorkflowNode, why: NodeReason | None, leads: Mapping[str, Lead]
+        self,
+        workflow: Workflow,
+        node: WorkflowNode,
+        why: NodeReason | None,
+        leads: Mapping[str, Lead],
     ) -> list[Link]:
+        run_id = workflow.workflow_id
         reason, lead = (why.reason, leads.get(node.name, NO_LEAD)) if why else ("", NO_LEAD)
         link = self._node_link(run_id, node.name, sentence(reason or "it has not started"))
-        own = {"id": run_id, "node": node.name}
         if node.asks:
+            own = _node_fields(workflow, node)
             question = "Nodes that need its success are skipped too."
             remedies = [
                 Remedy("Retry node", "workflow/retry", own),
@@ -478,7 +485,8 @@ class _Walk:
             text = sentence(reason.rpartition("; decide with ")[0] or "it needs an approval")
             return [replace(link, text=text, remedies=[decide], root=True)]
         if lead.signal:
-            send = signal_remedy("workflow", run_id, lead.signal)
+            seen = subjects.wait(workflow, node).seen
+            send = signal_remedy("workflow", run_id, lead.signal, node=node.name, seen=seen)
             return [replace(link, remedies=[send], root=True)]
         if lead.task_id:
             text = f"{_progress(node)}It is waiting for task {lead.task_id}."
@@ -488,6 +496,11 @@ class _Walk:
         if not reason and node.state in _STARTED:
             link = replace(link, text=f"{_progress(node)}It is running.", tone="run")
         return [replace(link, root=True)]
+
+
+def _node_fields(workflow: Workflow, node: WorkflowNode) -> dict[str, str]:
+    seen = subjects.node(workflow, node).seen
+    return {"id": workflow.workflow_id, "node": node.name, "seen": seen}
 
 
 def _progress(node: WorkflowNode) -> str:
@@ -502,9 +515,9 @@ def _on_hold() -> Link:
     return Link("Cluster", "It is on hold after a restore.", remedies=[resume], root=True)
 
 
-def _raise_key_budget(name: str, key: LimitKey) -> Remedy:
+def _raise_key_budget(limit: LimitInfo, key: LimitKey) -> Remedy:
     now = key.budget or 0
     hint = f"Now {now:,} for this key."
     amount = Input("budget", "New budget", max(1, 2 * now), "number", hint, True)
-    fields = {"name": name, "key": key.key, "seen": fingerprint({"budget": now})}
+    fields = {"name": limit.name, "key": key.key, "seen": subjects.key_budget(limit, key).seen}
     return Remedy("Raise budget", "limit/key-budget", fields, [amount])

@@ -17,6 +17,7 @@ from coord.web.dashboard.links import (
     LATEST_LABEL,
     Link,
     Remedy,
+    redrive_remedy,
     retry_latest_remedy,
     retry_remedy,
     sentence,
@@ -44,7 +45,7 @@ def latest_remedy(visit: Visit, failure: Failure) -> Remedy | None:
     if not failure.moved:
         return None
     if failure.is_final and failure.outcome:  # it discards entries, which needs a review
-        href = visit.url("retry", id=failure.moved, entry=failure.outcome.number)
+        href = visit.url("retry", id=failure.moved.task_id, entry=failure.outcome.number)
         return Remedy(f"{LATEST_LABEL}…", href=href)
     return retry_latest_remedy(failure.moved)
 
@@ -99,7 +100,7 @@ def _retry(failure: Failure, run: AnyRun) -> Remedy:
     if not isinstance(run, Task):
         if isinstance(shown, Task) and is_node(shown) and shown.workflow_id == run.workflow_id:
             return retry_remedy(shown)
-        return Remedy("Retry workflow", "workflow/redrive", {"id": run.workflow_id})
+        return redrive_remedy(run)
     remedy = retry_remedy(run)
     if run is shown:
         return remedy

@@ -6,8 +6,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from coord.client import Task
+from coord.client import Task, Workflow
 from coord.client.diagnosis.failures import is_node
+from coord.web.dashboard import subjects
 
 LATEST_LABEL: Final = "Retry with latest release"
 
@@ -51,18 +52,27 @@ class Link:
 
 def retry_remedy(task: Task) -> Remedy:
     """Return the button that runs a task again. A node's task is retried through its workflow."""
+    seen = subjects.task(task).seen
     if is_node(task):
-        return Remedy("Retry node", "workflow/retry", {"id": task.workflow_id, "node": task.node})
-    return Remedy("Retry", "task/retry", {"id": task.task_id})
+        fields = {"id": task.workflow_id, "node": task.node, "task": task.task_id, "seen": seen}
+        return Remedy("Retry node", "workflow/retry", fields)
+    return Remedy("Retry", "task/retry", {"id": task.task_id, "seen": seen})
 
 
-def retry_latest_remedy(task_id: str) -> Remedy:
+def redrive_remedy(workflow: Workflow) -> Remedy:
+    """Return the button that resumes a failed workflow."""
+    fields = {"id": workflow.workflow_id, "seen": subjects.workflow(workflow).seen}
+    return Remedy("Retry workflow", "workflow/redrive", fields)
+
+
+def retry_latest_remedy(task: Task) -> Remedy:
     """Return the button for `coord task retry --latest`."""
     effect = (
-        f"Task {task_id} and its failed descendants move to the current release, and are"
+        f"Task {task.task_id} and its failed descendants move to the current release, and are"
         " retried. They are parked if they do not fit its code."
     )
-    return Remedy(LATEST_LABEL, "task/retry", {"id": task_id, "latest": 1}, confirm=effect)
+    fields = {"id": task.task_id, "latest": 1, "seen": subjects.task(task).seen}
+    return Remedy(LATEST_LABEL, "task/retry", fields, confirm=effect)
 
 
 def sentence(text: str) -> str:

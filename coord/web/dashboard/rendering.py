@@ -17,7 +17,7 @@ from coord.client import NotFoundError
 from coord.common.advice import has_command
 from coord.common.escapes import escape_text
 from coord.common.pointers import TOO_LARGE_TO_SHOW
-from coord.web.dashboard import formats
+from coord.web.dashboard import formats, subjects
 from coord.web.dashboard.cookies import Cookies
 from coord.web.dashboard.patches import with_diffs
 from coord.web.dashboard.summaries import brief
@@ -84,6 +84,7 @@ def _environment() -> jinja2.Environment:
     environment.filters.update({name: getattr(formats, name) for name in _FILTERS.split()})
     environment.filters["with_diffs"] = with_diffs
     environment.filters["brief"] = brief
+    environment.globals["subjects"] = subjects
     environment.tests["advice"] = has_command
     return environment
 

@@ -53,6 +53,7 @@ class Visit:
         self.settings = self.web.settings
         self.fields = request.query_params
         self.namespace = self.fields.get("namespace") or self.settings.namespace
+        self.form: list[tuple[str, str]] = []
         self.identity: CallerIdentity | None = None
         self.now_ms = time.time_ns() // 1_000_000
 
@@ -72,10 +73,10 @@ class Visit:
         if body.count(b"&") >= MAX_FIELDS:
             raise BadInput(f"The form exceeds the limit of {MAX_FIELDS:,} fields.")
         try:
-            form = await parse_form(body)
+            self.form = await parse_form(body)
         except UnicodeDecodeError:
             raise BadInput("The form is not valid UTF-8.") from None
-        self.fields = QueryParams([*self.fields.multi_items(), *form])
+        self.fields = QueryParams([*self.fields.multi_items(), *self.form])
 
     @property
     def can_act(self) -> bool:

@@ -16,11 +16,12 @@ from coord.client import (
     Workflow,
     WorkflowNode,
 )
+from coord.web.dashboard import subjects
 from coord.web.dashboard.answer_form import answer_of, fields_of, is_untouched
+from coord.web.dashboard.guard import Subject, require_seen, unchanged
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.rendering import download
 from coord.web.dashboard.section import Section
-from coord.web.dashboard.settings_form import fingerprint
 from coord.web.dashboard.visit import BadInput, Done, Visit
 
 section = Section()
@@ -80,7 +81,7 @@ async def approval(visit: Visit) -> dict[str, object]:
         "evidence": await asyncio.gather(*shown),
         "more_nodes": len(upstream) - len(shown),
         "fields": fields_of(pending.answer_schema),
-        "seen": _identity(pending, workflow),
+        "seen": _subject(pending, workflow).seen,
     }
 
 
@@ -103,7 +104,9 @@ async def decide(visit: Visit) -> Done:
     decision = visit.required("decision")
     if decision not in ("approve", "reject"):
         raise BadInput("The decision must be approve or reject.")
-    pending, approve = await _as_seen(visit), decision == "approve"
+    pending, workflow = await _pending(visit)
+    require_seen(visit, _subject(pending, workflow))  # the cluster checks the request's ID
+    approve = decision == "approve"
     fields = fields_of(pending.answer_schema)
     has_answer = approve or not is_untouched(fields, visit.text)
     state = await visit.client.workflows.decide(
@@ -122,38 +125,33 @@ async def decide(visit: Visit) -> Done:
 
 @section.action("approval/retry")
 async def retry(visit: Visit) -> Done:
-    pending = await _as_seen(visit)
-    await visit.client.workflows.retry(pending.workflow_id, pending.node)
+    pending, workflow = await _pending(visit)
+    with unchanged(visit, _subject(pending, workflow)):
+        await visit.client.workflows.retry(pending.workflow_id, pending.node)
     return Done(f"Retrying {pending.node}.", goto=visit.url("approvals"))
 
 
 @section.action("approval/skip")
 async def skip(visit: Visit) -> Done:
-    pending = await _as_seen(visit)
-    await visit.client.workflows.skip(pending.workflow_id, pending.node)
+    pending, workflow = await _pending(visit)
+    with unchanged(visit, _subject(pending, workflow)):
+        await visit.client.workflows.skip(pending.workflow_id, pending.node)
     return Done(f"Skipped {pending.node}.", goto=visit.url("approvals"))
 
 
-async def _as_seen(visit: Visit) -> PendingDecision:
-    """Return the request for a decision, unless it is not the one that the user's page showed."""
-    pending, workflow = await _pending(visit)
-    if visit.text("seen") != _identity(pending, workflow):
-        raise BadInput("The request has changed since you opened this page. Reload and review it.")
-    return pending
-
-
-def _identity(pending: PendingDecision, workflow: Workflow) -> str:
-    """Identify a request. A node asks again after a retry, and a workflow's ID can be reused."""
-    run = (workflow.create_revision, workflow.resumes, workflow.digest, pending.request_id)
-    return fingerprint({"run": run, "question": pending.question})
+def _subject(pending: PendingDecision, workflow: Workflow) -> Subject:
+    subject = subjects.node(workflow, subjects.node_named(workflow, pending.node))
+    return subject._replace(details=(subject.details, pending.request_id, pending.question))
 
 
 async def _pending(visit: Visit) -> tuple[PendingDecision, Workflow]:
     workflow_id, node = visit.required("workflow"), visit.required("node")
     request_id = visit.number("request")
+    # In this order, a change between the two reads leads to a refusal.
+    workflow = await visit.client.workflows.get(workflow_id, omit_large=True)
     for one in await visit.client.workflows.approvals(workflow_id=workflow_id, limit=_MAX_NODES):
         if one.node == node and request_id in (None, one.request_id):
-            return one, await visit.client.workflows.get(workflow_id, omit_large=True)
+            return one, workflow
     raise NotFoundError(
         f"Node {node} of workflow {workflow_id} is not waiting for a decision on this request. It "
         "may have been decided or cancelled, or it may have timed out.",

@@ -8,10 +8,12 @@ from typing import Final
 from starlette.responses import Response
 
 from coord.client import Board, BoardEntry, NotFoundError
+from coord.web.dashboard import subjects
+from coord.web.dashboard.guard import StalePageError, unchanged
 from coord.web.dashboard.reading import PAGE_ROWS, optional
 from coord.web.dashboard.rendering import download
 from coord.web.dashboard.section import Section
-from coord.web.dashboard.visit import BadInput, Done, Visit
+from coord.web.dashboard.visit import Done, Visit
 
 section = Section()
 
@@ -37,7 +39,8 @@ async def boards(visit: Visit) -> dict[str, object]:
 @section.page("board", title="Board", nav="boards")
 async def board(visit: Visit) -> dict[str, object]:
     name = visit.required("name")
-    return {"title": name} | await entries(visit, {"name": name}, "board", {"name": name})
+    context = {"title": name, "seen": (await subjects.read_board(visit.client, name)).seen}
+    return context | await entries(visit, {"name": name}, "board", {"name": name})
 
 
 async def entries(
@@ -83,13 +86,15 @@ async def value(visit: Visit) -> Response:
 async def delete(visit: Visit) -> str:
     key, seen = visit.required("key"), visit.number("seen") or 0
     if not await _board(visit, _scope(visit)).delete(key, version=seen):
-        raise BadInput("The key was changed after you loaded this page, so it was not deleted.")
+        raise StalePageError(f"Key {key}")
     return f"Deleted {key}."
 
 
 @section.action("board/clear")
 async def clear(visit: Visit) -> Done:
-    await visit.client.boards.named(name := visit.required("name")).clear()
+    name = visit.required("name")
+    with unchanged(visit, await subjects.read_board(visit.client, name)):
+        await visit.client.boards.named(name).clear()
     return Done(f"Cleared board {name}.", goto=visit.url("boards"))
 
 

@@ -11,6 +11,7 @@ from coord.client import Compare, Delete, KeyValue, KeyVersion, NotFoundError, P
 from coord.client.keys.confinement import namespace_prefix
 from coord.client.kv import prefix_end
 from coord.web.dashboard.diff import diff
+from coord.web.dashboard.guard import StalePageError
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
@@ -87,10 +88,7 @@ async def revert(visit: Visit) -> Done:
     lease = 0 if current is None else current.lease
     write = Delete(name) if chosen.value is None else Put(name, chosen.value, lease)
     if not (await kv.txn([Compare.mod_revision(name, "=", seen)], [write])).succeeded:
-        raise BadInput(
-            "The key was changed after you loaded this page, so it was not reverted. "
-            "Reload the page to see the change."
-        )
+        raise StalePageError(f"Key {_name(name)}")
     return Done(f"Reverted the key to revision {chosen.revision}.", goto=_url(visit, name))
 
 

@@ -8,9 +8,11 @@ from functools import partial
 from typing import Final
 
 from coord.client import Breaker, LimitBudget, LimitInfo, Rate
+from coord.web.dashboard import subjects
+from coord.web.dashboard.guard import creating, unchanged
 from coord.web.dashboard.reading import optional, paged, readable
 from coord.web.dashboard.section import Section
-from coord.web.dashboard.settings_form import duration_in, duration_text, fingerprint, require_seen
+from coord.web.dashboard.settings_form import duration_in, duration_text
 from coord.web.dashboard.visit import BadInput, Done, Visit
 
 section = Section()
@@ -49,7 +51,7 @@ async def limit(visit: Visit) -> dict[str, object]:
         "title": name,
         "limit": info,
         "form": _form(info),
-        "seen": fingerprint(_form(info)),
+        "seen": subjects.limit(info).seen,
         "keys": keys[:_KEYS],
         "next_url": url(after=keys[_KEYS - 1].key) if more else "",
         "first_url": url() if after else "",
@@ -64,9 +66,9 @@ async def limit(visit: Visit) -> dict[str, object]:
 @section.action("limit/key-budget")
 async def set_key_budget(visit: Visit) -> str:
     name, key, amount = visit.required("name"), visit.text("key"), visit.number("budget")
-    if visit.text("seen"):  # a stale "Raise budget" must not lower it
-        require_seen(visit, {"budget": (await visit.client.limits.get_key(name, key)).budget})
-    await visit.client.limits.set_key_budget(name, key, amount)
+    info, own = await visit.client.limits.get(name), await visit.client.limits.get_key(name, key)
+    with unchanged(visit, subjects.key_budget(info, own)):
+        await visit.client.limits.set_key_budget(name, key, amount)
     budget = "the default budget" if amount is None else f"a budget of {amount:,}"
     return f"Key “{key}” of limit {name} now has {budget}."
 
@@ -82,17 +84,16 @@ async def pause(visit: Visit) -> str:
 @section.action("limit/create")
 async def create(visit: Visit) -> Done:
     name = visit.required("name")
-    if await optional(visit.client.limits.get(name)) is not None:
-        raise BadInput(f"Limit {name} already exists. Open it to change it.")
-    await _set(visit, name)
+    with creating(f"Limit {name}", await optional(visit.client.limits.get(name))):
+        await _set(visit, name)
     return Done(f"Created limit {name}.", goto=visit.url("limit", name=name))
 
 
 @section.action("limit/change")
 async def change(visit: Visit) -> str:
     name = visit.required("name")
-    require_seen(visit, _form(await visit.client.limits.get(name)))
-    await _set(visit, name)
+    with unchanged(visit, subjects.limit(await visit.client.limits.get(name))):
+        await _set(visit, name)
     return f"Changed limit {name}."
 
 

@@ -10,7 +10,9 @@ from typing import Final, NamedTuple
 from coord.client import LockExplanation, LockHolder, LockInfo, LockWaiter, WaitLink
 from coord.client.holdings.listing import list_holdings
 from coord.client.primitives.listing import Primitive
+from coord.web.dashboard import subjects
 from coord.web.dashboard.explain import holder_chains, release_remedy
+from coord.web.dashboard.guard import require_seen
 from coord.web.dashboard.links import Link
 from coord.web.dashboard.reading import optional, paged
 from coord.web.dashboard.section import Section
@@ -108,6 +110,9 @@ async def leases(visit: Visit) -> dict[str, object]:
 @section.action("lease/revoke")
 async def revoke(visit: Visit) -> str:
     lease_id = visit.number("id", low=-(2**63)) or 0
+    # etcd's protocol has no conditional revocation, so this check is not atomic.
+    if (found := await visit.client.leases.get(lease_id, keys=True)) is not None:
+        require_seen(visit, subjects.lease(lease_id, found.keys))
     revoked = await visit.client.leases.revoke(lease_id)
     return f"Revoked lease {lease_id:x}." if revoked else f"Lease {lease_id:x} had already ended."
 

@@ -22,7 +22,8 @@ from coord.client.tasks.parked import (
     reason_text,
 )
 from coord.common.causes import NOT_CAUSED_BY_CODE
-from coord.web.dashboard import formats
+from coord.web.dashboard import formats, subjects
+from coord.web.dashboard.guard import StalePageError
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
@@ -43,6 +44,7 @@ async def parked(visit: Visit) -> dict[str, object]:
         "rows": rows[:LISTED],
         "more": len(rows) > LISTED,
         "where": _filter(visit),
+        "seen": " ".join(f"{one.task_id}:{subjects.task(one).seen}" for one in tasks[:LISTED]),
         "movable": [one.task_id for one in tasks[:LISTED] if may_take_fix(one)],
     }
 
@@ -52,6 +54,11 @@ async def retry_latest(visit: Visit) -> str:
     task_ids = [*dict.fromkeys(_TASK_ID.findall(visit.text("listed")))]
     if not 0 < len(task_ids) <= LISTED:
         raise BadInput("List the parked tasks first.")
+    seen = visit.text("seen").split()
+    for task_id in task_ids:  # those that are no longer parked are skipped
+        one = await optional(visit.client.tasks.get(task_id, omit_payload=True, omit_large=True))
+        if one and one.parked and f"{task_id}:{subjects.task(one).seen}" not in seen:
+            raise StalePageError(f"Task {task_id}")
     moves = await check_latest(visit.client, None, task_ids)
     moved = await move_parked(visit.client, task_ids)
     return f"Moved {moved:,} of {formats.counted(len(task_ids), 'task')}. {moves}".rstrip()

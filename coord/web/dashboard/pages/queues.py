@@ -6,12 +6,13 @@ import asyncio
 import json
 from typing import Any
 
-from coord.client import OrderPolicy, QueueInfo, RetentionPolicy, TaskType
+from coord.client import OrderPolicy, RetentionPolicy, TaskType
 from coord.client.tasks.task_types import options_shown
-from coord.web.dashboard import explain
+from coord.web.dashboard import explain, subjects
+from coord.web.dashboard.guard import unchanged
 from coord.web.dashboard.reading import optional, paged, readable
 from coord.web.dashboard.section import Section
-from coord.web.dashboard.settings_form import duration_in, duration_text, fingerprint, require_seen
+from coord.web.dashboard.settings_form import duration_in, duration_text
 from coord.web.dashboard.visit import Visit
 
 section = Section()
@@ -39,7 +40,7 @@ async def queue(visit: Visit) -> dict[str, object]:
         "stats": stats,
         "chain": await explain.queue_chain(visit, name) if info.ready else [],
         "ageing": duration_text(info.ageing_ms),
-        "seen": fingerprint(_settings(info)),
+        "seen": subjects.queue(info).seen,
     }
 
 
@@ -85,15 +86,10 @@ async def change(visit: Visit) -> str:
         "order": OrderPolicy(visit.number("order") or 0),
         "ageing_ms": duration_in(visit, "ageing", "Ageing"),
     }
-    current = _settings(await visit.client.queues.get(name))
-    require_seen(visit, current)
-    changes = {key: value for key, value in wanted.items() if value != current[key]}
-    if not changes:
-        return "Nothing was changed."
-    await visit.client.queues.configure(name, **changes)
+    info = await visit.client.queues.get(name)
+    changes = {key: value for key, value in wanted.items() if value != getattr(info, key)}
+    with unchanged(visit, subjects.queue(info)):
+        if not changes:
+            return "Nothing was changed."
+        await visit.client.queues.configure(name, **changes)
     return f"Changed queue {name}."
-
-
-def _settings(info: QueueInfo) -> dict[str, object]:
-    names = ("quota_tasks", "quota_bytes", "policy", "retries_per_minute", "order", "ageing_ms")
-    return {name: getattr(info, name) for name in names}

@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from coord.client import FailedPreconditionError
+from coord.web.dashboard import subjects
+from coord.web.dashboard.guard import unchanged
 from coord.web.dashboard.section import Section
-from coord.web.dashboard.settings_form import require_seen
 from coord.web.dashboard.visit import BadInput, Visit
 
 section = Section()
@@ -30,26 +31,24 @@ async def resume_limit(visit: Visit) -> str:
 async def raise_limit(visit: Visit) -> str:
     """Change a limit's slots, budget or rate, and keep its other settings."""
     slots, amount, count = (visit.number(part, low=1) for part in ("slots", "budget", "rate"))
-    limit = await visit.client.limits.get(visit.required("name"))
+    old = await visit.client.limits.get(visit.required("name"))
     if slots is not None:
-        require_seen(visit, {"slots": limit.slots})
-        limit = replace(limit, slots=slots)
-    elif amount is not None and limit.budget:
-        require_seen(visit, {"budget": limit.budget.amount})
-        limit = replace(limit, budget=replace(limit.budget, amount=amount))
-    elif count is not None and limit.rate:
-        require_seen(visit, {"rate": limit.rate.count})
-        limit = replace(limit, rate=replace(limit.rate, count=count))
+        part, limit = "slots", replace(old, slots=slots)
+    elif amount is not None and old.budget:
+        part, limit = "budget", replace(old, budget=replace(old.budget, amount=amount))
+    elif count is not None and old.rate:
+        part, limit = "rate", replace(old, rate=replace(old.rate, count=count))
     else:
         raise BadInput("Enter a new value for a setting that the limit has.")
-    await visit.client.limits.set(
-        limit.name,
-        slots=limit.slots,
-        rate=limit.rate,
-        budget=limit.budget,
-        breaker=limit.breaker,
-        by=limit.by,
-    )
+    with unchanged(visit, subjects.limit_part(old, part), subjects.limit(old)):
+        await visit.client.limits.set(
+            limit.name,
+            slots=limit.slots,
+            rate=limit.rate,
+            budget=limit.budget,
+            breaker=limit.breaker,
+            by=limit.by,
+        )
     return f"Changed limit {limit.name}."
 
 

@@ -7,7 +7,9 @@ from typing import Final
 
 from coord.client import PermissionDeniedError, TaskSpec
 from coord.client.schedules.types import OVERLAPS, SCHEDULE_LABEL
+from coord.web.dashboard import subjects
 from coord.web.dashboard.formats import counted
+from coord.web.dashboard.guard import creating, unchanged
 from coord.web.dashboard.reading import PAGE_ROWS, optional
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.settings_form import duration_in
@@ -57,20 +59,19 @@ async def create(visit: Visit) -> Done:
     overlap = next((one for one in OVERLAPS if one == (visit.text("overlap") or "allow")), None)
     if overlap is None:
         raise BadInput(f"The overlap policy must be one of {', '.join(OVERLAPS)}.")
-    if await optional(visit.client.schedules.get(name)) is not None:
-        raise BadInput(f"Schedule {name} already exists.")
     data = visit.json("input")
     definition = _stored_name(workflow) if workflow else None
-    await visit.client.schedules.put(
-        name,
-        visit.text("cron"),
-        tz=visit.text("tz").strip(),
-        every_ms=duration_in(visit, "every", "Interval"),
-        task=TaskSpec(queue, data, type=visit.text("type")) if queue else None,
-        workflow=definition,
-        input=data if workflow else b"",
-        overlap=overlap,
-    )
+    with creating(f"Schedule {name}", await optional(visit.client.schedules.get(name))):
+        await visit.client.schedules.put(
+            name,
+            visit.text("cron"),
+            tz=visit.text("tz").strip(),
+            every_ms=duration_in(visit, "every", "Interval"),
+            task=TaskSpec(queue, data, type=visit.text("type")) if queue else None,
+            workflow=definition,
+            input=data if workflow else b"",
+            overlap=overlap,
+        )
     return Done(f"Created schedule {name}.", goto=visit.url("schedule", name=name))
 
 
@@ -91,7 +92,8 @@ async def resume(visit: Visit) -> str:
 @section.action("schedule/trigger")
 async def trigger(visit: Visit) -> str:
     name = visit.required("name")
-    run_id = await visit.client.schedules.trigger(name, force=bool(visit.text("force")))
+    with unchanged(visit, subjects.schedule(await visit.client.schedules.get(name))):
+        run_id = await visit.client.schedules.trigger(name, force=bool(visit.text("force")))
     return f"Started {run_id}."
 
 
@@ -99,7 +101,8 @@ async def trigger(visit: Visit) -> str:
 async def backfill(visit: Visit) -> str:
     start, end = _time(visit.required("from")), visit.text("to").strip()
     name = visit.required("name")
-    runs = await visit.client.schedules.backfill(name, start, _time(end) if end else None)
+    with unchanged(visit, subjects.schedule(await visit.client.schedules.get(name))):
+        runs = await visit.client.schedules.backfill(name, start, _time(end) if end else None)
     return f"Backfilling {counted(runs, 'due time')}."
 
 
@@ -112,7 +115,8 @@ async def cancel_backfill(visit: Visit) -> str:
 @section.action("schedule/delete")
 async def delete(visit: Visit) -> Done:
     name = visit.required("name")
-    await visit.client.schedules.delete(name)
+    with unchanged(visit, subjects.schedule(await visit.client.schedules.get(name))):
+        await visit.client.schedules.delete(name)
     return Done(f"Deleted schedule {name}.", goto=visit.url("schedules"))
 
 

@@ -9,9 +9,9 @@ import secrets
 from coord.client import NotFoundError, TaskType
 from coord.client.tasks.task_types import options_shown
 from coord.web.dashboard.answer_form import Field, answer_of, fields_of
+from coord.web.dashboard.guard import Subject, require_seen
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.section import Section
-from coord.web.dashboard.settings_form import fingerprint
 from coord.web.dashboard.visit import BadInput, Done, Visit
 
 section = Section()
@@ -29,7 +29,7 @@ async def start_page(visit: Visit) -> dict[str, object]:
         "schema": _schema(declared),
         "fields": _fields(declared),
         "mailbox": next(own, ""),
-        "seen": _fingerprint(declared),
+        "seen": _subject(declared).seen,
         "once": secrets.token_hex(16),
     }
 
@@ -38,8 +38,7 @@ async def start_page(visit: Visit) -> dict[str, object]:
 async def start(visit: Visit) -> Done:
     visit.required("once")
     declared = await _declared(visit)
-    if visit.text("seen") != _fingerprint(declared):  # the controls are known by their position
-        raise BadInput("A deploy has changed the arguments of this task type. Reload the page.")
+    require_seen(visit, _subject(declared))  # the controls are known by their position
     made = await visit.client.tasks.submit(
         declared.queue,
         await _payload(visit, declared),
@@ -65,8 +64,8 @@ def _schema(declared: TaskType) -> str:
     return "" if declared.payload_schema is None else json.dumps(declared.payload_schema)
 
 
-def _fingerprint(declared: TaskType) -> str:
-    return fingerprint({"schema": _schema(declared)})
+def _subject(declared: TaskType) -> Subject:
+    return Subject(f"The list of arguments of {declared.name}", details=_schema(declared))
 
 
 def _fields(declared: TaskType) -> list[Field]:

@@ -22,6 +22,7 @@ from coord.client.diagnosis.failures import (
     diagnose_failure,
     failed_parent_notice,
     has_failed,
+    is_node,
 )
 from coord.client.diagnosis.latest import retry_latest
 from coord.client.diagnosis.locks import lost_lock_notice
@@ -29,10 +30,12 @@ from coord.client.diagnosis.notable import findings_in, is_notable
 from coord.client.diagnosis.releases import is_pinned, task_retry_notice
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.tasks.approvals import BYTES_MARK
+from coord.client.tasks.recovery.retrying import is_resumable
 from coord.common.escapes import escape_text, json_text
-from coord.web.dashboard import explain, timeline
+from coord.web.dashboard import explain, subjects, timeline
 from coord.web.dashboard.cookies import Cookies
 from coord.web.dashboard.failures import latest_remedy, recovery
+from coord.web.dashboard.guard import unchanged
 from coord.web.dashboard.links import Remedy, retry_latest_remedy, sentence
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.rendering import HEADERS, download
@@ -97,7 +100,7 @@ def _findings(task: TaskRecord) -> str:
 def _latest_remedy(visit: Visit, live: Task | None, failure: Failure | None) -> Remedy | None:
     if failure is not None:
         return latest_remedy(visit, failure)
-    return retry_latest_remedy(live.task_id) if live and live.parked and is_pinned(live) else None
+    return retry_latest_remedy(live) if live and live.parked and is_pinned(live) else None
 
 
 async def _named_task(visit: Visit, *, values: bool = True, omit_large: bool = True) -> TaskRecord:
@@ -185,15 +188,27 @@ def _text_of(chunk: object) -> str:
     return f"{json_text(chunk)}\n"
 
 
+async def _current(visit: Visit) -> Task:
+    return await visit.client.tasks.get(visit.required("id"), omit_payload=True, omit_large=True)
+
+
 @section.action("task/retry")
 async def retry(visit: Visit) -> str:
     lost_lock = await lost_lock_notice(visit.client, task_id := visit.required("id"))
-    if visit.number("latest"):
-        retried = await retry_latest(visit.client, task_id)
-        state, moved = retried.state, retried.notice
-    else:
-        moved = await task_retry_notice(visit.client, task_id)
-        state = await visit.client.tasks.retry(task_id)
+    task, target = await _current(visit), None
+    if visit.number("latest") and is_node(task) and has_failed(task):
+        flow = await visit.client.workflows.get(
+            task.workflow_id, without_nodes=True, omit_large=True
+        )
+        if is_resumable(flow):  # the request then names the workflow
+            task, target = await _current(visit), subjects.workflow(flow)
+    with unchanged(visit, subjects.task(task), target):
+        if visit.number("latest"):
+            retried = await retry_latest(visit.client, task_id)
+            state, moved = retried.state, retried.notice
+        else:
+            moved = await task_retry_notice(visit.client, task_id)
+            state = await visit.client.tasks.retry(task_id)
     if state is TaskState.CANCELLED:
         return f"The agent has continued without {task_id}, and gets its remaining dead letters."
     if state is TaskState.DEAD:
@@ -224,7 +239,8 @@ async def resume(visit: Visit) -> str:
 async def set_priority(visit: Visit) -> str:
     visit.required("priority")
     priority = visit.number("priority", low=-(2**31), high=2**31 - 1) or 0
-    await visit.client.tasks.set_priority(task_id := visit.required("id"), priority)
+    with unchanged(visit, subjects.priority(await _current(visit))):
+        await visit.client.tasks.set_priority(task_id := visit.required("id"), priority)
     return f"Task {task_id} has priority {priority}."
 
 
@@ -235,6 +251,13 @@ async def signal(visit: Visit) -> str:
     if await visit.client.tasks.signal(task_id, name, data, signal_id=key):
         return f"Sent signal {name}."
     return f"Sent signal {name}. It is buffered until the task waits for it."
+
+
+@section.action("task/answer")
+async def answer(visit: Visit) -> str:
+    """Send a signal to the wait that the page showed, and never to a later one."""
+    with unchanged(visit, subjects.task(await _current(visit))):
+        return await signal(visit)
 
 
 @section.action("task/fork")

@@ -16,7 +16,9 @@ from coord.client import (
     TopicMessage,
 )
 from coord.client.mailboxes.types import TOPIC_PREFIX
+from coord.web.dashboard import subjects
 from coord.web.dashboard.formats import counted
+from coord.web.dashboard.guard import StalePageError, Subject, unchanged
 from coord.web.dashboard.reading import PAGE_ROWS, optional
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import Done, Visit
@@ -77,6 +79,7 @@ async def subscription(visit: Visit) -> dict[str, object]:
         raise NotFoundError(
             f"topic {info.name} has no subscription {name}", "SUBSCRIPTION_NOT_FOUND"
         )
+    subject = await subjects.read_subscription(visit.client, info, name)
     dead = await client.dead_letters(
         info.name, name, limit=PAGE_ROWS + 1, after_offset=after, omit_values=True
     )
@@ -85,6 +88,7 @@ async def subscription(visit: Visit) -> dict[str, object]:
         "title": name,
         "topic": info,
         "subscription": found,
+        "seen": subject.seen,
         "messages": await _previews(
             dead[:PAGE_ROWS], partial(_dead_letter, visit, info.name, name)
         ),
@@ -140,32 +144,48 @@ async def send(visit: Visit) -> Done:
 @section.action("topic/delete")
 async def delete(visit: Visit) -> Done:
     name = visit.required("name")
-    await visit.client.topics.delete(name, force=True)  # its confirmation says what is lost
+    with unchanged(visit, subjects.topic(await visit.client.topics.get(name))):
+        await visit.client.topics.delete(name, force=True)  # its confirmation says what is lost
     return Done(f"Deleted topic {name}.", visit.url("topics"))
 
 
 @section.action("subscription/delete")
 async def unsubscribe(visit: Visit) -> Done:
     of, name = visit.required("topic"), visit.required("name")
-    await visit.client.topics.unsubscribe(of, name)
+    with unchanged(visit, await _subject(visit, of, name, None)):
+        await visit.client.topics.unsubscribe(of, name)
     return Done(f"Deleted subscription {name}.", visit.url("topic", name=of))
 
 
 @section.action("subscription/redrive")
 async def redrive(visit: Visit) -> str:
-    count = await visit.client.topics.redrive(*_chosen(visit))
+    chosen = _chosen(visit)
+    with unchanged(visit, await _subject(visit, *chosen)):
+        count = await visit.client.topics.redrive(*chosen)
     return f"{counted(count, 'dead letter')} will be delivered again."
 
 
 @section.action("subscription/discard")
 async def discard(visit: Visit) -> str:
-    count = await visit.client.topics.discard_dead_letters(*_chosen(visit))
+    chosen = _chosen(visit)
+    with unchanged(visit, await _subject(visit, *chosen)):
+        count = await visit.client.topics.discard_dead_letters(*chosen)
     return f"Discarded {counted(count, 'dead letter')}."
 
 
 def _chosen(visit: Visit) -> tuple[str, str, list[int] | None]:
     offset = visit.number("offset", low=1)
     return visit.required("topic"), visit.required("name"), [offset] if offset else None
+
+
+async def _subject(visit: Visit, of: str, name: str, offsets: list[int] | None) -> Subject:
+    """Return one dead letter, or else the subscription with all of them."""
+    if offsets is None:
+        info = await visit.client.topics.get(of)
+        return await subjects.read_subscription(visit.client, info, name)
+    if (found := await _dead_letter(visit, of, name, offsets[0], omit_values=True)) is None:
+        raise StalePageError(f"Dead letter {offsets[0]}")
+    return subjects.dead_letter(found)
 
 
 def _listing(

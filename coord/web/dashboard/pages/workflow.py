@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -11,7 +12,8 @@ from starlette.responses import Response
 
 from coord.client import NodeState, NotFoundError, Workflow, WorkflowEvent, WorkflowNode
 from coord.client.diagnosis.releases import workflow_retry_notice
-from coord.web.dashboard import explain, formats, graph, timeline
+from coord.web.dashboard import explain, formats, graph, subjects, timeline
+from coord.web.dashboard.guard import unchanged
 from coord.web.dashboard.links import Link
 from coord.web.dashboard.pages.boards import entries as board_entries
 from coord.web.dashboard.reading import optional
@@ -204,23 +206,40 @@ async def cancel(visit: Visit) -> str:
     return f"The workflow is {formats.state_name(state)}."
 
 
+async def _current(visit: Visit) -> Workflow:
+    return await visit.client.workflows.get(visit.required("id"), omit_large=True)
+
+
+async def _node_unchanged(visit: Visit) -> AbstractContextManager[None]:
+    """Guard a change of a node. The page of its task has shown only that `task`."""
+    workflow = await _current(visit)
+    node = subjects.node(workflow, subjects.node_named(workflow, visit.required("node")))
+    if not (task_id := visit.text("task")):
+        return unchanged(visit, node)
+    task = await visit.client.tasks.get(task_id, omit_payload=True, omit_large=True)
+    return unchanged(visit, subjects.task(task), node)
+
+
 @section.action("workflow/redrive")
 async def redrive(visit: Visit) -> str:
     pinned = await workflow_retry_notice(visit.client, workflow_id := visit.required("id"))
-    await visit.client.workflows.redrive(workflow_id)
+    with unchanged(visit, subjects.workflow(await _current(visit))):
+        await visit.client.workflows.redrive(workflow_id)
     return f"Resumed the workflow. Its failed nodes run again. {pinned}".rstrip()
 
 
 @section.action("workflow/retry")
 async def retry_node(visit: Visit) -> str:
     pinned = await workflow_retry_notice(visit.client, workflow_id := visit.required("id"))
-    await visit.client.workflows.retry(workflow_id, node := visit.required("node"))
+    with await _node_unchanged(visit):
+        await visit.client.workflows.retry(workflow_id, node := visit.required("node"))
     return f"Node {node} runs again. {pinned}".rstrip()
 
 
 @section.action("workflow/skip")
 async def skip_node(visit: Visit) -> str:
-    await visit.client.workflows.skip(visit.required("id"), node := visit.required("node"))
+    with await _node_unchanged(visit):
+        await visit.client.workflows.skip(visit.required("id"), node := visit.required("node"))
     return f"Skipped node {node}."
 
 
@@ -231,6 +250,15 @@ async def signal(visit: Visit) -> str:
         visit.required("id"), name, data, signal_id=visit.idempotency_key
     )
     return f"Sent signal {name}."
+
+
+@section.action("workflow/answer")
+async def answer(visit: Visit) -> str:
+    """Send a signal to the wait that the page showed, and never to a later one."""
+    workflow = await _current(visit)
+    wait = subjects.wait(workflow, subjects.node_named(workflow, visit.required("node")))
+    with unchanged(visit, wait, subjects.ended_nodes(workflow)):
+        return await signal(visit)
 
 
 @section.action("workflow/fork")

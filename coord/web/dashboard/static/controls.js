@@ -57,6 +57,8 @@
 
   // ---- actions
 
+  class Conflict extends Error {}
+
   async function send(url, body) {
     try {
       const response = await fetch(url, { method: "POST", body, headers: { Accept: "application/json" } });
@@ -79,6 +81,7 @@
       ({ status, outcome } = await send(url, body));
     }
     if (status === 401) throw new LoggedOut(outcome.message);
+    if (status === 409) throw new Conflict(outcome.message);
     if (status !== 200) throw new Error(outcome.message ?? `The request failed with status ${status}.`);
     return outcome;
   }
@@ -92,6 +95,10 @@
 
   function showError(form, error) {
     const remedy = error instanceof LoggedOut ? [" ", loginLink(), ", then repeat the action here."] : [];
+    if (error instanceof Conflict && form.hasAttribute("data-edited")) {
+      const link = Object.assign(element("a", "", "Review it in a new tab"), { href: location.href, target: "_blank" });
+      remedy.push(" ", link, " to keep what you have typed here.");
+    }
     if (form.matches(".inline") || !form.isConnected) return toast(error.message, "bad", ...remedy);
     const note = element("p", "form-error", error.message);
     note.append(...remedy);

@@ -28,10 +28,10 @@ async def test_named_boards_are_paged_and_a_delete_spares_an_unseen_change(monke
         assert not large.all("pre")
         assert (await d.http.get(large.link("Download"))).content == bytes(20_000)
         await board.set("k", "newer")
-        assert "not deleted" in (await d.press(page, "Delete", status=400))["message"]
+        assert "has changed" in (await d.press(page, "Delete", status=409))["message"]
         await d.press(await d.get("board", name="<a>"), "Delete")
         assert await board.get("k") is None
-        await d.press(page, "Clear board")
+        await d.press(await d.get("board", name="<a>"), "Clear board")
         assert await board.list() == []
 
 

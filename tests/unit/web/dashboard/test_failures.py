@@ -139,5 +139,5 @@ async def test_the_retry_of_a_child_alone_says_that_its_parent_stays_dead() -> N
     async with dashboard() as d:
         d.cluster.work(app.agent)
         parent = (await app.report.submit(["a"])).task_id
-        said = str(await d.act("task/retry", id=await dead_child(d)))
+        said = str(await d.retry(await dead_child(d)))
         assert f"{parent} stays dead. To continue it, run `coord task retry {parent}`" in said

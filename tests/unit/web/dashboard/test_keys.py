@@ -48,14 +48,14 @@ async def test_a_revert_never_overwrites_an_unseen_change() -> None:
         page = await d.get(old)
         assert page.texts("ins") == ['"model": "small",']
         await kv.put(key, "newer")
-        assert "was not reverted" in (await d.press(page, button, status=400))["message"]
+        assert "has changed" in (await d.press(page, button, status=409))["message"]
         assert (await kv.get(key)).value == b"newer"
 
         deleted = (await kv.delete_range(key)).revision
         page = await d.get(old)
         await d.press(page, button)
         assert b"small" in (await kv.get(key)).value
-        await d.press(page, button, status=400)
+        await d.press(page, button, status=409)
         page = await d.get(page.link(f"Revision {deleted}"))
         await d.press(page, f"Revert to revision {deleted}")
         assert await kv.get(key) is None

@@ -113,7 +113,7 @@ async def test_a_queue_is_paused_explained_and_changed(monkeypatch) -> None:
         found = await client.queues.get("mail")
         assert (found.paused, found.quota_tasks, found.order) == (False, 7, OrderPolicy.DEADLINE)
         assert (found.ageing_ms, found.quota_bytes) == (1_500, 1_000_001)
-        assert "were changed" in (await d.press(page, "Change", status=400, **form))["message"]
+        assert "has changed" in (await d.press(page, "Change", status=409, **form))["message"]
 
 
 async def test_changing_a_limit_keeps_its_other_settings() -> None:
@@ -124,7 +124,7 @@ async def test_changing_a_limit_keeps_its_other_settings() -> None:
         before, page = await limits.get("api"), await d.get("limit", name="api")
         await d.press(page, "Change", slots=4)
         assert await limits.get("api") == replace(before, slots=4)
-        await d.press(page, "Change", status=400)
+        await d.press(page, "Change", status=409)
         page = await d.get("limits")
         await d.press(page, "New limit", status=400, name="api")
         await d.press(page, "New limit", status=400, name="new", failures="half")

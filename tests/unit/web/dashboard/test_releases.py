@@ -81,9 +81,9 @@ async def test_a_dead_run_gets_the_deployed_fix(site, kind, place):
 async def test_a_plain_retry_says_that_it_runs_the_old_code(site):
     await site.deploy(app(is_fixed=False))
     task = await site.start("child")
-    assert "old code" not in (await site.user.act("task/retry", id=task))["message"]
+    assert "old code" not in (await site.user.retry(task))["message"]
     await site.deploy(app(is_fixed=True))
-    said = (await site.user.act("task/retry", id=task))["message"]
+    said = (await site.user.retry(task))["message"]
     assert "runs its old code" in said
     assert f"coord task retry {task} --latest" in said
 
@@ -93,7 +93,7 @@ async def test_parked_runs_get_the_deployed_fix(site):
     runs = [await site.start("child") for _ in range(2)]
     await site.deploy(app(is_fixed=True, text="edited"))
     for one in runs:
-        await site.user.act("task/retry", id=one, latest=1)
+        await site.user.retry(one, latest=1)
     await site.deploy(app(is_fixed=True))
     assert "roll back" not in (await site.user.get("resolve")).text
     done = await site.user.press(await site.user.get("parked"), LATEST)

@@ -28,7 +28,7 @@ async def test_an_approval_applies_only_to_the_request_that_was_read() -> None:
         await workflows.start(REFUND, input=b"5", workflow_id="w", retention_ms=1_000)
         page = await d.get("approval", workflow="w", node="review")
         await reuse_id(d, "w")
-        refused = await d.press(page, "Approve", decision="approve", status=400)
+        refused = await d.press(page, "Approve", decision="approve", status=409)
         assert "Reload" in refused["message"]
         assert (await workflows.get("w")).node("review").state is NodeState.OPEN
 
@@ -56,7 +56,7 @@ async def test_a_task_that_was_retried_meanwhile_is_not_skipped() -> None:
         await client.workflows.retry("w", "pay")
         await d.press(page, "Skip", status=404)
         await client.tasks.fail((await client.tasks.claim(["q"]))[0], "charged, but no receipt")
-        await d.press(page, "Retry", status=400)
+        await d.press(page, "Retry", status=409)
         assert (await client.workflows.get("w")).node("pay").asks
 
 
@@ -79,7 +79,7 @@ async def test_raising_a_limit_does_not_undo_a_larger_raise() -> None:
         await client.tasks.claim(["q"])
         page = await d.get("task", id=blocked.task_id)
         await client.limits.set("gpu", slots=100)
-        await d.press(page, "Raise slots", status=400)
+        await d.press(page, "Raise slots", status=409)
         assert (await client.limits.get("gpu")).slots == 100
 
 

@@ -100,7 +100,7 @@ async def test_a_form_from_before_a_deploy_is_refused() -> None:
         await d.get("start", queue="bank", type="whisper", status=404)
         d.cluster.work(newer)
         await d.cluster.settle()
-        refused = await d.press(page, "Start run", status=400, **filled(page, input="3"))
+        refused = await d.press(page, "Start run", status=409, **filled(page, input="3"))
         assert "Reload" in refused["message"]
         assert await d.cluster.client.tasks.list() == []
 

@@ -40,11 +40,13 @@ async def test_messages_and_errors_stay_text_and_dead_letters_can_be_redriven() 
         await d.get("subscription", topic=HOSTILE, name="other", status=404)
 
         await d.press(subscription, "Discard")
-        await d.press(subscription, "Redrive all")
+        await d.press(subscription, "Redrive all", status=409)
+        url = topic.link(HOSTILE)
+        await d.press(await d.get(url), "Redrive all")
         assert [one.offset for one in await topics.fetch(HOSTILE, HOSTILE, 2)] == [2]
-        await d.press(subscription, "Delete")
+        await d.press(await d.get(url), "Delete")
         assert (await topics.get(HOSTILE)).subscriptions == ()
-        await d.press(topic, "Delete")
+        await d.press(await d.get("topic", name=HOSTILE), "Delete")
         await d.press(topic, "Publish", value="late", status=404)
         assert await topics.list() == []
 
