@@ -63,6 +63,7 @@ from coord.core.locks.commands import (
 from coord.core.mailboxes.receiving import OpenMailbox, ReceiveMessage, ReturnMessage
 from coord.core.mailboxes.sending import ReplyToRequest, SendMessage
 from coord.core.mailboxes.settings import SetAgent, SetMember
+from coord.core.preconditions import FINGERPRINTS
 from coord.core.run_locks.commands import EnterLock, ExitLock
 from coord.core.scheduling.commands import DeleteLimit, DrainWorker, PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
@@ -1566,6 +1567,17 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
 
 def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
+    samples, conditional = _unconditional_samples(), set(FINGERPRINTS)
+    for at, (kind, message, command) in enumerate(samples):
+        if type(command) in conditional:
+            conditional.remove(type(command))
+            copy = type(message).FromString(message.SerializeToString())
+            copy.expected = 7
+            samples[at] = (kind, copy, replace(command, expected=7))
+    return samples
+
+
+def _unconditional_samples() -> list[tuple[K, Message, Command]]:
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
     forced = auth_pb2.PutUserRequest()
     forced.CopyFrom(SAMPLES[K.PUT_USER][0])
