@@ -26,16 +26,16 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "settings-form-overwrites-newer-settings",
-        "coord/web/dashboard/settings_form.py",
-        'if visit.text("seen") != fingerprint(settings):',
+        "coord/web/dashboard/guard.py",
+        'if visit.text("seen") != current.seen:',
         "if False:",
         f"{_TESTS}/test_operations.py::test_changing_a_limit_keeps_its_other_settings",
     ),
     mutant(
         "approval-of-an-unseen-request",
         f"{_PAGES}/approvals.py",
-        'if visit.text("seen") != _identity(pending, workflow):',
-        "if False:",
+        "require_seen(visit, _subject(pending, workflow))",
+        "pass",
         f"{_TESTS}/test_stale_pages.py::test_an_approval_applies_only_to_the_request_that_was_read",
     ),
     mutant(
