@@ -7,7 +7,7 @@
    the child, or this task: then the step has the child retried.
 
 If the handler has one branch, the submit records the token too. A completed task's 3 and 4 share a
-write: see `agentnode.replay.execution.collecting`.
+write, and so does 2 if the task is quick: see `agentnode.replay.execution.collecting`.
 
 Only the first call needs an identity: the others have keys. Nothing else is awaited, so gathers and
 races over children replay in order. Threads run the same code, with calls that block."""
@@ -111,14 +111,25 @@ class ChildCall(Generic[R]):
 
     async def _create(self, origin: Origin) -> None:
         drawing = self._drawing()
-        if self._can_submit_record_token():
+        if self._on_loop is None:
             call = DurableCall(self._run, drawing, origin)
-            self._token, self._token_step = await call.deferred_step(), call.deferred_key
+            self._token = await call.hidden_step(may_defer=self._can_submit_record_token())
+            self._token_step = call.deferred_key
         else:
             self._token = await self._observe(drawing, origin)
         if drawing.generated and self.kind.again is not None:  # a replay has restored them
             self.kind = self.kind.again()
-        self.ids.append(await self._step("start", self._start))
+        self.ids.append(await self._start_step())
+
+    def _start_step(self) -> Coroutine[Any, Any, str]:
+        """`ctx.call` waits next, so the handler does not see the ID. A replay gets the same one
+        from the token, so the entry of a quick child can share a write with its outcome."""
+        run = self._run
+        if self._on_loop is not None or self._blocks is None:
+            return self._step("start", self._start)
+        may_defer = bool(self._token_step) and run.collector.expects_quick_child
+        call = DurableCall(run, self._call_of("start", self._start), run.origin())
+        return call.hidden_step(may_defer=may_defer)
 
     def _can_submit_record_token(self) -> bool:
         run = self._run
@@ -230,12 +241,14 @@ class ChildCall(Generic[R]):
         return f"child {self.ids[0] if self.ids else self._token} {what} {self._calls[what]}"
 
     async def _step(self, what: str, act: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
+        return await self._observe(self._call_of(what, act), self._run.origin())
+
+    def _call_of(self, what: str, act: Callable[[], Coroutine[Any, Any, Any]]) -> Call:
         on_loop = self._on_loop
         function = act if on_loop is None else lambda: on_loop(act())
         kind = self.kind
         child = kind.run_here if what == "outcome" and isinstance(kind, ChildTask) else None
-        call = Call(Kind.STEP, self._key(what), True, Any, function, internal=True, child=child)
-        return await self._observe(call, self._run.origin())
+        return Call(Kind.STEP, self._key(what), True, Any, function, internal=True, child=child)
 
     async def _observe(self, call: Call, origin: Origin) -> Any:
         if self._on_loop is None:
@@ -320,7 +333,6 @@ class ChildCall(Generic[R]):
         return self._run.services.client()
 
     async def _start(self) -> str:
-        await self._run.order.join()  # the children of a gather are submitted together
         self._check_capacity()
         return await self._submit()
 

@@ -174,8 +174,9 @@ class TaskFunction(Generic[P, R]):
     def as_child(self, *args: P.args, **kwargs: P.kwargs) -> ChildKind[R]:
         """Describe a child task with these arguments. Used by `ctx.call` and `ctx.start`."""
         run_here = cast("Callable[..., Any]", self)
+        unhedged = self.options(hedge_after_ms=0) if HEDGE in self._options else self
         return ChildTask(
-            self.options(hedge_after_ms=0).spec(*args, **kwargs),
+            unhedged.spec(*args, **kwargs),
             dict(self._signature.names_of(args, kwargs)),
             functools.partial(task_result, self._signature.result_type),
             functools.partial(run_here, *args, **kwargs),

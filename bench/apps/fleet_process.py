@@ -136,7 +136,7 @@ async def serve(endpoints: str) -> None:
 
 if __name__ == "__main__":
     configure(level="warning")
-    gc.set_threshold(10_000)  # as `agentnode run` does
+    gc.set_threshold(50_000)  # as `agentnode run` does
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     uvloop.run(serve(sys.argv[1]))

@@ -31,5 +31,5 @@ async def host(workers: int, slots: int) -> None:
 
 if __name__ == "__main__":
     configure(level="warning")
-    gc.set_threshold(10_000)  # as `agentnode run` does
+    gc.set_threshold(50_000)  # as `agentnode run` does
     uvloop.run(host(*map(int, sys.argv[1:])))

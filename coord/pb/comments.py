@@ -1383,6 +1383,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.WaitNode.all": "Wait for all of the signals instead of the first.",
     "coord.v1.WaitTasksRequest.accept_pointers": "The caller resolves pointers to large values: see coord.v1.Blobs.",
     "coord.v1.WaitTasksRequest.follow_replaced": "If a later submit replaces a debounced task, wait for its successor instead. That is reported under the requested ID, and `merged_into` has its own.",
+    "coord.v1.WaitTasksRequest.only_results": "Return only the ID, state and result of each task. The response may then lag behind the latest writes, which saves a round trip to the followers. A completed task never changes.",
     "coord.v1.WaitTasksRequest.shared": "With `until_any`: independent callers share this call. See `unshared_task_ids`.",
     "coord.v1.WaitTasksRequest.until_any": "Respond as soon as any task finishes, and omit the unfinished ones.",
     "coord.v1.WaitTasksResponse.all_done": "True if all of the tasks have finished.",

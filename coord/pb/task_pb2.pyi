@@ -616,12 +616,13 @@ class FindTaskResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., type: _Optional[str] = ...) -> None: ...
 
 class WaitTasksRequest(_message.Message):
-    __slots__ = ("task_ids", "wait_ms", "omit_payload", "until_any", "shared", "follow_replaced", "accept_pointers")
+    __slots__ = ("task_ids", "wait_ms", "omit_payload", "until_any", "shared", "only_results", "follow_replaced", "accept_pointers")
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     OMIT_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     UNTIL_ANY_FIELD_NUMBER: _ClassVar[int]
     SHARED_FIELD_NUMBER: _ClassVar[int]
+    ONLY_RESULTS_FIELD_NUMBER: _ClassVar[int]
     FOLLOW_REPLACED_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     task_ids: _containers.RepeatedScalarFieldContainer[str]
@@ -629,9 +630,10 @@ class WaitTasksRequest(_message.Message):
     omit_payload: bool
     until_any: bool
     shared: bool
+    only_results: bool
     follow_replaced: bool
     accept_pointers: bool
-    def __init__(self, task_ids: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., omit_payload: _Optional[bool] = ..., until_any: _Optional[bool] = ..., shared: _Optional[bool] = ..., follow_replaced: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ...) -> None: ...
+    def __init__(self, task_ids: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., omit_payload: _Optional[bool] = ..., until_any: _Optional[bool] = ..., shared: _Optional[bool] = ..., only_results: _Optional[bool] = ..., follow_replaced: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ...) -> None: ...
 
 class WaitTasksResponse(_message.Message):
     __slots__ = ("header", "tasks", "all_done", "unknown_task_ids", "shared", "unshared_task_ids")

@@ -28,6 +28,7 @@ from agentnode.replay.calls.retry_policy import Policy
 from agentnode.replay.calls.tries import Tries
 from agentnode.replay.execution import timeouts
 from agentnode.replay.execution.branches import Origin
+from agentnode.replay.execution.collecting import Due
 from agentnode.replay.execution.commits import Commits, hidden_commit
 from agentnode.replay.execution.order import Turn
 from agentnode.replay.execution.resources import RunFiles, RunLocks, StepFiles
@@ -52,8 +53,8 @@ Prepare = Callable[[], Awaitable[object]]
 class DurableCall:
     """One call, from its start until the handler has its outcome."""
 
-    _may_defer = False
-    deferred_key = ""  # of the entry that `deferred_step` has left to its caller
+    _may_defer = _is_hidden = False
+    deferred_key = ""  # of the entry that `hidden_step` has left to its caller
 
     def __init__(self, run: Run, call: Call, origin: Origin) -> None:
         self._run = run
@@ -85,11 +86,13 @@ class DurableCall:
         self._policy = policy
         return self._observe(self._decode, self._run_step)
 
-    def deferred_step(self) -> Coroutine[Any, Any, Any]:
-        """Do the same, but return before the outcome is stored if the handler has one branch. The
-        entry then leads the next write. Until then, the caller must not act on the outcome, except
-        in a request that records it under `deferred_key`."""
-        self._may_defer = True
+    def hidden_step(self, *, may_defer: bool) -> Coroutine[Any, Any, Any]:
+        """Do the same for a step whose value the handler does not see: see `Turn`.
+
+        With `may_defer`, return before the outcome is stored if the handler has one branch. The
+        entry then leads the next write. Until then, the caller must not act on an outcome that
+        could differ in a replay, except in a request that records it under `deferred_key`."""
+        self._is_hidden, self._may_defer = True, may_defer
         return self.step()
 
     async def atomic_step(self, commits: Commits, policy: Policy | None) -> Any:
@@ -435,7 +438,8 @@ class DurableCall:
         item = inputs.attach(item, self._input)
         is_plain = not (was_cancelled or changes or self._call.perform or self._call.node)
         if run.branches.alone and run.journal.is_idle and is_plain and self._files is None:
-            if self._may_defer and run.order.is_free and not (item.marks or item.input):
+            # A submit records only the key and the outcome of a token's step, which has no name.
+            if self._may_defer and run.order.is_free and (self._call.named or not (marks or item.input)):
                 run.held.check_signalled()
                 run.journal.defer([item])
                 self.deferred_key, self._outcome = item.key, outcome
@@ -456,7 +460,8 @@ class DurableCall:
             run.order.add(self._turn, written.recorded.position)
             await self._turn.wait()
         else:
-            await self._receive(self._submit_outcome([*changes, item], self._succeeded))
+            self._submit_outcome([*changes, item], self._succeeded).is_hidden = self._is_hidden
+            await self._receive(self._turn)
         return value if self._outcome == outcome else self._call.decode(self._outcome)
 
     def _succeeded(self, written: Written) -> None:
@@ -589,6 +594,7 @@ class DurableCall:
                 turn.finish(result)
             else:
                 ended.append(result.entry)
+                turn.is_hidden = bool(Due(self._slot.key, result.entry).child)
                 run.order.add(turn, result.position)
 
         keeps = options.get("keep_concurrency", False)

@@ -3,7 +3,10 @@
 A child is collected by a wait for its signal, and a step that reads its outcome. The handler sees
 only the step, so the wait may end before its entry is stored. The step finds its result here and
 ends immediately, and both entries share a write. This is only for completed tasks, which never run
-again. A failed child may be retried, and its next signal would be lost while the last is unread."""
+again. A failed child may be retried, and its next signal would be lost while the last is unread.
+
+A run whose last child completed before the run could suspend expects the same of the next one. It
+gives that child a moment, which is cheaper than the two writes that would precede its wait."""
 
 from __future__ import annotations
 
@@ -24,6 +27,7 @@ from coord.client.tasks.waiting import completed_results
 from coord.core.base.levels import BATCHED_CHILDREN_LEVEL
 
 _BATCH: Final = 250  # children, whose waits and outcomes fill one write
+_QUICK_MS: Final = 20  # about the time that those writes take
 _TASK_SIGNAL: Final = "$task:"
 
 
@@ -57,6 +61,7 @@ class Collector:
         self._held, self._services, self._journal = held, services, journal
         self._history, self._order = history, order
         self._results: dict[str, bytes | None] = {}  # None: it must be collected by itself
+        self.expects_quick_child = False
 
     def accepts(self, due: Due) -> bool:
         """Return whether a wait may be part of a batch."""
@@ -77,18 +82,21 @@ class Collector:
         found = await self._completed(children)
         self._results.update({one: found.get(one) for one in children})
 
-    async def look_ahead(self, key: str, signals: Sequence[str]) -> Due | None:
-        """Return how a wait can end if its child has completed, without reading its signal."""
+    async def look_ahead(self, key: str, signals: Sequence[str], *, may_stay: bool) -> Due | None:
+        """Return how a wait can end if its child has completed, without reading its signal.
+        `may_stay` says whether the handler could be kept alive."""
         if len(signals) != 1:
             return None
         due = Due(key, JournalEntry(0, JournalState.SIGNAL, "", b"", 0, 0, 0, "", 0, signals[0]))
         if self.accepts(due):
-            self._results.update(await self._completed([due.child]))
+            wait_ms = _QUICK_MS if may_stay and self.expects_quick_child else 0
+            self._results.update(found := await self._completed([due.child], wait_ms))
+            self.expects_quick_child = may_stay and bool(found)
         return due if self._results.get(due.child) is not None else None
 
-    async def _completed(self, children: Sequence[str]) -> dict[str, bytes]:
+    async def _completed(self, children: Sequence[str], wait_ms: int = 0) -> dict[str, bytes]:
         try:
-            return await completed_results(self._services.client()._core, children)
+            return await completed_results(self._services.client()._core, children, wait_ms)
         except CoordError:  # each child's own step reads it again, and reports the error
             return {}
 

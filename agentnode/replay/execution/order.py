@@ -24,15 +24,18 @@ _MAX_ITERATIONS: Final = 512  # for a handler that never becomes quiet
 class Turn:
     """The turn of one outcome. Unlike a future, it survives the cancellation of its waiter.
 
-    While `blocked` is set, the turn holds up all later ones. It is called once the turn is next."""
+    While `blocked` is set, the turn holds up all later ones. It is called once the turn is next.
 
-    __slots__ = ("_waiter", "blocked", "done", "error", "is_next")
+    An outcome `is_hidden` if it only leads the SDK to its next call. The handler cannot react to
+    it, so consecutive ones are released together, and their next requests share a batch."""
+
+    __slots__ = ("_waiter", "blocked", "done", "error", "is_hidden", "is_next")
 
     def __init__(self) -> None:
         self.done = False
         self.error: BaseException | None = None
         self.blocked: Callable[[], None] | None = None
-        self.is_next = False
+        self.is_hidden = self.is_next = False
         self._waiter: asyncio.Future[None] | None = None
 
     async def wait(self) -> None:
@@ -61,8 +64,6 @@ class Order:
         self._numbers = itertools.count()
         self._first: list[Callable[[], None]] = []
         self._last: list[Turn] = []
-        self._joined: list[Turn] = []
-        self._joined_until = 0.0  # the position after which they continue
         self._quiet = 0
         self._iterations = 0
         self._running = False
@@ -108,21 +109,6 @@ class Order:
             self.resume()
             await turn.wait()
 
-    async def join(self) -> None:
-        """Return once the turns that wait now have been released, together with all callers that
-        have joined meanwhile. Their next requests can then share a batch."""
-        if self.is_open and (self._turns or self._joined):
-            if not self._joined:
-                self._joined_until = max(self._turns)[0]
-            self._joined.append(turn := Turn())
-            self.resume()
-            await turn.wait()
-
-    def _release_joined(self) -> None:
-        for turn in self._joined:
-            turn.finish()
-        self._joined.clear()
-
     def resume(self) -> None:
         """Look at the turns again."""
         if not self._running:
@@ -136,7 +122,6 @@ class Order:
         for _, _, turn in sorted(self._turns):
             turn.finish(None if turn.blocked is None else asyncio.CancelledError())
         self._turns.clear()
-        self._release_joined()
 
     def _iterate(self) -> None:
         self._quiet += 1
@@ -162,10 +147,6 @@ class Order:
             return True
         while self._turns and self._turns[0][2].done:
             heapq.heappop(self._turns)
-        if self._joined and not (self._turns and self._turns[0][0] <= self._joined_until):
-            self._release_joined()
-            self.activity()
-            return True
         if not self._turns:
             while self._last:
                 self._last.pop().finish()
@@ -177,5 +158,7 @@ class Order:
                 turn.blocked()
             return False
         turn.finish()
+        while turn.is_hidden and self._turns and self._turns[0][2].is_hidden:
+            heapq.heappop(self._turns)[2].finish()
         self.activity()
         return True

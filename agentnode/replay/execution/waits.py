@@ -354,7 +354,8 @@ class Waits:
         wait, *others = self._pending
         if others or wait.deadline_ms is not None:
             return False
-        due = await self._handler.collector.look_ahead(wait.slot.key, wait.signals)
+        collector, may_stay = self._handler.collector, self._live_wait(wait.signals) is not None
+        due = await collector.look_ahead(wait.slot.key, wait.signals, may_stay=may_stay)
         if due is not None:
             await self._end_collected(lambda: [(wait, due.signal)] * (wait in self._pending))
         return due is not None or list(self._pending) != [wait]

@@ -61,6 +61,7 @@ class Journal:
         self._is_wrapped = False
         self._context = contextvars.copy_context()  # the handler's own tasks are being watched
         self._queue: deque[tuple[Sequence[JournalWrite], OnWritten]] = deque()
+        self._deferred: list[JournalWrite] = []  # they precede the queue
         self._sender: asyncio.Task[None] | None = None
         self._lock = asyncio.Lock()
         self._kept: set[asyncio.Task[None]] = set()
@@ -121,13 +122,12 @@ class Journal:
         """Put items at the front of the next write, and do not report on them. Whatever rejects
         them also rejects the entries that follow. Call this inside `batch`, or while the journal
         `is_idle`."""
-        if items:
-            self._queue.appendleft((items, lambda _: None))
+        self._deferred += items
 
     def withdraw(self, key: str) -> None:
         """Forget a deferred item that another request has recorded, unless it has been sent."""
-        if self._queue and self._queue[0][0][0].key == key:
-            self._queue.popleft()
+        if self._deferred and self._deferred[0].key == key:
+            del self._deferred[0]
 
     @contextlib.asynccontextmanager
     async def batch(self) -> AsyncIterator[None]:
@@ -150,7 +150,8 @@ class Journal:
     @property
     def is_idle(self) -> bool:
         """True if no ordered write is waiting or under way."""
-        return not (self._sender or self._queue or self._lock.locked() or self._kept)
+        is_waiting = self._queue or self._deferred
+        return not (self._sender or is_waiting or self._lock.locked() or self._kept)
 
     async def drained(self) -> None:
         """Return when the submitted writes have been reported."""
@@ -198,6 +199,8 @@ class Journal:
         self, write: Callable[[], Awaitable[JournalEntry | None]]
     ) -> Recorded | None:
         """Make another request that may add an entry, between two writes."""
+        if self._deferred:
+            self._sender = self._sender or self.start(self._send_all())
         await self._let_sender_go_first()
         async with self._lock:
             self.writes += 1
@@ -211,8 +214,7 @@ class Journal:
         """The sender may hold the end of an effect that counts on being next. The caller's request
         is counted twice, because it may overtake writes and be overtaken until it is sent."""
         self.writes += 1
-        if self._queue:
-            self._sender = self._sender or self.start(self._send_all())  # for deferred items
+        if self._sender is not None and (self._queue or self._deferred):
             await asyncio.sleep(0)
 
     @property
@@ -236,7 +238,7 @@ class Journal:
 
     async def _send_all(self) -> None:
         try:
-            while self._queue:
+            while self._queue or self._deferred:
                 async with self._lock:
                     await self._send_next()
         finally:
@@ -256,6 +258,9 @@ class Journal:
     def _next_batch(self) -> list[tuple[Sequence[JournalWrite], OnWritten]]:
         batch: list[tuple[Sequence[JournalWrite], OnWritten]] = []
         size = count = 0
+        if self._deferred:
+            self._queue.appendleft((self._deferred, lambda _: None))
+            self._deferred = []
         while self._queue and count < _BATCH_ITEMS:
             count += len(self._queue[0][0])
             size += sum(

@@ -156,10 +156,12 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities, ReportsUnkeyed):
             self._on_unkeyed("tasks.submit_many")
         submits = self._strict_submits if refuse_infeasible else self._submits
         if parent is not None or version:
-            submits = self._child_submits.setdefault(
-                (parent, version, refuse_infeasible),
-                self._batcher(refuse_infeasible=refuse_infeasible, parent=parent, version=version),
-            )
+            key = parent, version, refuse_infeasible
+            if (shared := self._child_submits.get(key)) is None:
+                shared = self._child_submits[key] = self._batcher(
+                    refuse_infeasible=refuse_infeasible, parent=parent, version=version
+                )
+            submits = shared
         return await traced_send(specs, partial(_send, submits, specs, deadline)) if specs else []
 
     async def submit_gang(

@@ -208,10 +208,14 @@ class Ends:
                 raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
 
 
-async def completed_results(core: ClientContext, task_ids: Sequence[str]) -> dict[str, bytes]:
-    """Return the results of those tasks that have completed, without waiting. Results that need a
-    download are left out."""
-    request = pb.WaitTasksRequest(task_ids=task_ids, omit_payload=True, accept_pointers=True)
+async def completed_results(
+    core: ClientContext, task_ids: Sequence[str], wait_ms: int = 0
+) -> dict[str, bytes]:
+    """Return the results of those tasks that have completed after a brief `wait_ms`. Results that
+    need a download are left out, and very recent ones may be."""
+    request = pb.WaitTasksRequest(
+        task_ids=task_ids, wait_ms=wait_ms, only_results=True, accept_pointers=True
+    )
     try:
         reply = await core.caller.call(_method(task_ids), request, core.deadline(None), wait_ms=0)
     except InvalidArgumentError as error:
@@ -220,7 +224,7 @@ async def completed_results(core: ClientContext, task_ids: Sequence[str]) -> dic
         half = len(task_ids) // 2
         first = await completed_results(core, task_ids[:half])
         return first | await completed_results(core, task_ids[half:])
-    tasks = [task_from(one) for one in reply.tasks if one.state == pb.TASK_STATE_COMPLETED]
+    tasks = [one for one in reply.tasks if one.state == pb.TASK_STATE_COMPLETED]
     return {one.task_id: one.result for one in tasks if not is_pointer(one.result)}
 
 

@@ -252,7 +252,7 @@ def test_module_runs_as_a_program_and_reports_an_unreachable_cluster() -> None:
     assert "Traceback" not in done.stderr
 
 
-@pytest.mark.parametrize(("before", "after"), [(2_000, 10_000), (50, 50), (0, 0)])
+@pytest.mark.parametrize(("before", "after"), [(2_000, 50_000), (50, 50), (0, 0)])
 def test_only_the_default_threshold_of_the_collector_is_raised(before: int, after: int) -> None:
     original = gc.get_threshold()
     gc.set_threshold(before)

@@ -69,6 +69,16 @@ def task_info(info: TaskInfo, reader: ValueReader, *, omit_payload: bool) -> pb.
     return shown
 
 
+def task_result(info: TaskInfo, reader: ValueReader) -> pb.TaskInfo:
+    """Return only a task's state and result, and the successor that has replaced it."""
+    state: Any = int(info.state)
+    reader.task_id = info.task_id
+    result = reader.read(info.result)
+    return pb.TaskInfo(
+        task_id=info.task_id, state=state, result=result, merged_into=info.merged_into
+    )
+
+
 def show_relatives(found: Relatives, shown: pb.TaskInfo | pb.ExplainTaskResponse) -> None:
     """Add the parent and the children of a task to a message, if it has any."""
     if found.parent_task_id or found.child_count:

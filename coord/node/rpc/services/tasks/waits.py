@@ -7,7 +7,7 @@ itself, based on its own log. It asks the leader for the tasks only before and a
 it has room for the response.
 
 The response is linearizable. The entry that ends the wait usually proves that the state is current,
-so only other calls need a read barrier.
+so only other calls need a read barrier. A call with `only_results` does without one.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from coord.core.tasks.states import TaskState
 from coord.node.codec.errors import UnreadableValueError
 from coord.node.rpc.call import Call, Handler
 from coord.node.rpc.services.context import Backend
-from coord.node.rpc.services.tasks.messages import task_info
+from coord.node.rpc.services.tasks.messages import task_info, task_result
 from coord.node.rpc.value_reads import ValueReader
 from coord.node.runtime import errors
 from coord.node.runtime.watches import Subject, Watch, subject
@@ -88,7 +88,7 @@ class TaskWaits:
             elif len(left) > most_left:
                 await self._until_gone(call, left, most_left, watch, until - _BARRIER_S)
                 await asyncio.sleep(0)  # the proposer learns of an entry after the watches
-            if not backend.proposer.has_applied_after(proposed):
+            if not (request.only_results or backend.proposer.has_applied_after(proposed)):
                 await backend.newest()
             while True:
                 left = self._unfinished(task_ids, call.namespace)
@@ -173,7 +173,10 @@ class TaskWaits:
                 response.unknown_task_ids.append(task_id)
                 continue
             try:
-                task = task_info(info, reader, omit_payload=request.omit_payload)
+                if request.only_results:
+                    task = task_result(info, reader)
+                else:
+                    task = task_info(info, reader, omit_payload=request.omit_payload)
             except UnreadableValueError:
                 if not request.shared:
                     raise
