@@ -50,6 +50,7 @@ from coord.client import (
     WorkflowFailedError,
 )
 from coord.client.tasks.recovery.retrying import retry_child
+from coord.common import clock
 from coord.common.released_messages import ABANDONED
 from coord.common.tracing.baggage import with_baggage
 from coord.core.base.levels import BATCHED_CHILDREN_LEVEL
@@ -375,6 +376,7 @@ class ChildCall(Generic[R]):
         self._submitting.append(request)
         child_id = await asyncio.shield(request)
         self._run.journal.withdraw(self._token_step)
+        self._run.collector.submitted_s = clock.now_s()
         return child_id
 
     async def _hedge(self) -> str:

@@ -11,6 +11,7 @@ gives that child a moment, which is cheaper than the two writes that would prece
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final, NamedTuple
@@ -24,6 +25,7 @@ from agentnode.replay.journal.history import History
 from agentnode.replay.journal.slots import Recorded
 from agentnode.replay.journal.store import Journal
 from coord.client.tasks.waiting import completed_results
+from coord.common import clock
 from coord.core.base.levels import BATCHED_CHILDREN_LEVEL
 
 _BATCH: Final = 250  # children, whose waits and outcomes fill one write
@@ -62,6 +64,7 @@ class Collector:
         self._history, self._order = history, order
         self._results: dict[str, bytes | None] = {}  # None: it must be collected by itself
         self.expects_quick_child = False
+        self.submitted_s = -math.inf  # when the last child was submitted
 
     def accepts(self, due: Due) -> bool:
         """Return whether a wait may be part of a batch."""
@@ -91,7 +94,8 @@ class Collector:
         if self.accepts(due):
             wait_ms = _QUICK_MS if may_stay and self.expects_quick_child else 0
             self._results.update(found := await self._completed([due.child], wait_ms))
-            self.expects_quick_child = may_stay and bool(found)
+            is_quick = clock.now_s() - self.submitted_s < _QUICK_MS / 1_000
+            self.expects_quick_child = may_stay and is_quick and bool(found)
         return due if self._results.get(due.child) is not None else None
 
     async def _completed(self, children: Sequence[str], wait_ms: int = 0) -> dict[str, bytes]:

@@ -14,6 +14,7 @@ from typing import Final
 from coord.core.base.names import Name
 from coord.core.batch import Command
 from coord.core.scheduling.lanes import ClassKey
+from coord.core.scheduling.needs import Demands
 from coord.core.state import State
 from coord.core.tasks.commands.reports import CompleteTasks
 from coord.core.tasks.commands.submit import SubmitTasks
@@ -43,17 +44,18 @@ def opened_by(state: State, namespace: str, command: Command) -> Opened:
     more than a free slot are left out: something else may hold them."""
     found: Opened = {}
     specs: Iterable[TaskSpec]
+    demands = None
     if type(command) is StartWorkflow:
         specs = _first_tasks(flow_tables(state), namespace, command)
     elif type(command) is CompleteTasks and flow_tables(state).workflows.size:
         specs = _tasks_behind(state, flow_tables(state), command)
     elif type(command) is SubmitTasks and _starts_immediately(state, namespace, command):
-        specs = command.tasks
+        specs, demands = command.tasks, _inherited_demands(state, command)
     else:
         return found
     for spec in specs:
         if spec.needs is None:
-            key: tuple[Name, ClassKey] = ((namespace, spec.queue), (spec.type, None))
+            key: tuple[Name, ClassKey] = ((namespace, spec.queue), (spec.type, demands))
             found[key] = found.get(key, 0) + 1
     return found
 
@@ -61,23 +63,29 @@ def opened_by(state: State, namespace: str, command: Command) -> Opened:
 def _starts_immediately(state: State, namespace: str, command: SubmitTasks) -> bool:
     """Return whether a command submits one new task that no other task is ahead of. Batches are
     left out: they come from callers that need throughput, and the prediction takes time."""
-    if len(command.tasks) != 1 or command.gang or command.version:
+    if len(command.tasks) != 1 or command.gang:
         return False
-    spec = command.tasks[0]
+    spec, is_new_child = command.tasks[0], _is_new_child(command)
     if spec.delay_ms or spec.not_before_unix_ms:
         return False
-    if spec.idempotency_key and not _is_new_child(state, command):
+    if (spec.idempotency_key or command.version) and not is_new_child:
         return False
     queue = state.queues.get((namespace, spec.queue))
     return queue is not None and not (queue.paused or queue.deleting or len(queue.ready))
 
 
-def _is_new_child(state: State, command: SubmitTasks) -> bool:
-    """Return whether a task has a token that was just drawn, and inherits no needs."""
-    if command.parent is None or command.parent.cleanup or not command.parent.token_step:
-        return False
-    parent = state.tasks.get(serial_of(command.parent.task_id))
-    return parent is not None and parent.needs is None
+def _is_new_child(command: SubmitTasks) -> bool:
+    """Return whether a task has a token that was just drawn."""
+    parent = command.parent
+    return parent is not None and not parent.cleanup and bool(parent.token_step)
+
+
+def _inherited_demands(state: State, command: SubmitTasks) -> Demands | None:
+    """Return what a child probably requires of its worker. The labels that its parent requires are
+    usually those of a version or release, which the child inherits."""
+    parent = command.parent and state.tasks.get(serial_of(command.parent.task_id))
+    demands = parent and parent.needs and parent.needs.demands
+    return Demands(terms=demands.terms) if demands and demands.terms else None
 
 
 def _first_tasks(tables: FlowTables, namespace: str, command: StartWorkflow) -> Iterator[TaskSpec]:
