@@ -7,6 +7,7 @@ Verified, beside what `agents` verifies:
   the same outcome.
 - An effect happens at most once. Its outcome is the one that the task tells, unless the task says
   that nobody knows it.
+- A call creates one child, whose result the task gets in every replay.
 
 Not verified: that an effect of unknown outcome has happened, or that it has not. Nobody can know.
 """
@@ -37,13 +38,18 @@ def check_journal(events: Sequence[HistoryEvent], bounds: CheckBounds) -> CheckR
     wrong = [
         f"{key} of {task}: {line}"
         for (task, key), notes in places.items()
-        for line in (*_wrong_steps(notes), *_wrong_effects(notes, told.get(task, {}).get(key)))
+        for line in (
+            *_wrong_steps(notes),
+            *_wrong_children(notes),
+            *_wrong_effects(notes, told.get(task, {}).get(key)),
+        )
     ]
     unknown = sum(list(outcomes.values()).count(None) for outcomes in told.values())
     done = [note["what"] for note in outside.result]
     facts = {
         **tasks.facts,
         "steps_run": done.count("ran"),
+        "children_run": done.count("child"),
         "effects": done.count("happened"),
         "effects_of_unknown_outcome": unknown,
     }
@@ -60,6 +66,12 @@ def _wrong_steps(notes: Sequence[Note]) -> Iterator[str]:
             yield f"token {note['token']} ran it, although {returned['token']} had its outcome"
         elif note["what"] == "returned" and note["outcome"] != returned["outcome"]:
             yield f"it returned {returned['outcome']}, and then {note['outcome']}"
+
+
+def _wrong_children(notes: Sequence[Note]) -> Iterator[str]:
+    children = sorted({note["outcome"] for note in notes if note["what"] == "child"})
+    if len(children) > 1:
+        yield f"it created {len(children)} children: {', '.join(children)}"
 
 
 def _wrong_effects(notes: Sequence[Note], told: str | None) -> Iterator[str]:

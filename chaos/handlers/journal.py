@@ -2,7 +2,8 @@
 
 The file is the world outside: all agents append to it, and it knows nothing of the cluster. Its
 name comes with the payload of the task, before a `#`. On a real cluster, the handler first
-lengthens its journal until workers keep it alive through waits, and then waits before each step.
+lengthens its journal until workers keep it alive through waits, and then waits before each step:
+for a sleep, for children one after another, and for children that start and end in batches.
 """
 
 from __future__ import annotations
@@ -21,6 +22,8 @@ from coord.client import Fence
 
 STEPS: Final = ("s1", "s2", "s3")
 EFFECTS: Final = ("e1", "e2")
+CHILDREN_IN_TURN: Final = (0, 0, 0, 1)  # the pauses of each: quick ones are collected differently
+CHILDREN_TOGETHER: Final = (0, 0, 0, 1, 1)
 PAUSE_S: Final = 0.05  # from what happens to its record, so that faults come in between
 
 agent = Agent(queue=JOURNAL_QUEUE)
@@ -45,9 +48,9 @@ class JournalContext(Protocol):
 class Outside:
     """The world outside, as one attempt sees it."""
 
-    def __init__(self, path: str, ctx: JournalContext, pause_s: float) -> None:
+    def __init__(self, path: str, ctx: JournalContext, pause_s: float, parent: str = "") -> None:
         self._path, self._pause_s = path, pause_s
-        self._who = {"task": ctx.task_id, "token": ctx.fence.fencing_token}
+        self._who = {"task": parent or ctx.task_id, "token": ctx.fence.fencing_token}
 
     async def run(self, key: str) -> str:
         """Run a step. Its outcome is another one each time."""
@@ -94,9 +97,10 @@ async def act(
 
 
 @agent.task(queue=JOURNAL_CHILD_QUEUE, max_attempts=50)
-async def echo(key: str) -> str:
-    await asyncio.sleep(PAUSE_S)
-    return key
+async def echo(ctx: Context, path: str, parent: str, key: str, pauses: int) -> list[str]:
+    Outside(path, ctx, 0, parent).note("child", key, ctx.task_id)
+    await asyncio.sleep(pauses * PAUSE_S)
+    return [key, ctx.task_id]
 
 
 async def pad(number: int) -> None:
@@ -105,11 +109,23 @@ async def pad(number: int) -> None:
 
 @agent.task(name=JOURNAL_QUEUE)  # its tasks have no type
 async def journal(ctx: Context, payload: str) -> dict[str, Any]:
+    path = payload.rpartition("#")[0]
+
+    async def call(key: str, pauses: int) -> None:
+        echoed, child = await ctx.call(echo, path, ctx.task_id, key, pauses)
+        if echoed != key:
+            raise PermanentError(f"the child returned {echoed!r} instead of {key!r}")
+        Outside(path, ctx, 0).note("returned", key, child)
+
     async def wait(key: str) -> None:
-        if key != STEPS[1]:
+        if key == STEPS[0]:
             await ctx.sleep(round(PAUSE_S * 1_000))
-        elif (result := await ctx.call(echo, key)) != key:
-            raise PermanentError(f"the child returned {result!r} instead of {key!r}")
+        elif key == STEPS[1]:
+            for number, pauses in enumerate(CHILDREN_IN_TURN):
+                await call(f"c{number}", pauses)
+        else:
+            together = enumerate(CHILDREN_TOGETHER)
+            await asyncio.gather(*[call(f"g{number}", pauses) for number, pauses in together])
 
     await asyncio.gather(*[ctx.step(pad, number) for number in range(MIN_ENTRIES)])
     return await act(payload, ctx, PAUSE_S, wait)

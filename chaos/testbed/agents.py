@@ -43,7 +43,8 @@ SERVICES = {
     "journal": (
         JOURNAL_QUEUE,
         [*_RUN, "chaos.handlers.journal:agent"],
-        ["--queues", f"{JOURNAL_QUEUE},{JOURNAL_CHILD_QUEUE}"],
+        # Children come first and have slots, so that their parents stay alive and finish.
+        ["--queues", f"{JOURNAL_CHILD_QUEUE},{JOURNAL_QUEUE}", "--slots", "8"],
     ),
     "transfers": (TRANSFER_QUEUE, [*_RUN, "chaos.handlers.transfers:agent"], []),
     "scripts": (

@@ -23,7 +23,7 @@ class JournalWorkload(AgentsWorkload):
     name: ClassVar[str] = "journal"
     checker: ClassVar[str] = "journal"
     queue: ClassVar[str] = JOURNAL_QUEUE
-    rate_share: ClassVar[float] = 0.1  # a task makes about 25 calls
+    rate_share: ClassVar[float] = 0.03  # a task makes about 60 calls, and has 9 children
 
     def __init__(self, options: WorkloadOptions, seed: int) -> None:
         super().__init__(options, seed)

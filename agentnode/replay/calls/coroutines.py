@@ -439,7 +439,11 @@ class DurableCall:
         is_plain = not (was_cancelled or changes or self._call.perform or self._call.node)
         if run.branches.alone and run.journal.is_idle and is_plain and self._files is None:
             # A submit records only the key and the outcome of a token's step, which has no name.
-            if self._may_defer and run.order.is_free and (self._call.named or not (marks or item.input)):
+            if (
+                self._may_defer
+                and run.order.is_free
+                and (self._call.named or not (marks or item.input))
+            ):
                 run.held.check_signalled()
                 run.journal.defer([item])
                 self.deferred_key, self._outcome = item.key, outcome

@@ -474,6 +474,7 @@ class Waits:
             self._loan = None
 
     async def _note_deadlines(self) -> None:
+        self._journal.send_deferred()
         notes = [
             self._note(wait.slot, Note.DEADLINE, b"%d" % math.ceil(wait.deadline_ms))
             for wait in self._pending

@@ -124,6 +124,11 @@ class Journal:
         `is_idle`."""
         self._deferred += items
 
+    def send_deferred(self) -> None:
+        """Start to write the deferred items, because no other write may follow soon."""
+        if self._deferred and self._sender is None:
+            self._sender = self.start(self._send_all())
+
     def withdraw(self, key: str) -> None:
         """Forget a deferred item that another request has recorded, unless it has been sent."""
         if self._deferred and self._deferred[0].key == key:
@@ -199,8 +204,7 @@ class Journal:
         self, write: Callable[[], Awaitable[JournalEntry | None]]
     ) -> Recorded | None:
         """Make another request that may add an entry, between two writes."""
-        if self._deferred:
-            self._sender = self._sender or self.start(self._send_all())
+        self.send_deferred()
         await self._let_sender_go_first()
         async with self._lock:
             self.writes += 1

@@ -545,7 +545,8 @@ def _is_global(function: FunctionType) -> bool:
     """Return whether a nested function is a decorator's wrapper that has replaced a global one."""
     found: Any = sys.modules.get(function.__module__)
     for name in function.__qualname__.split("."):
-        found = getattr(found, name, None)
+        if (found := getattr(found, name, None)) is None:
+            return False
     with suppress(ValueError):  # the wrappers form a cycle
         return inspect.unwrap(found, stop=lambda one: one is function) is function
     return False

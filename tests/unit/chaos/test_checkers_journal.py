@@ -38,6 +38,8 @@ def judge(*notes: Note, tells: str | None = "y") -> CheckResult:
         ([RAN, TOLD, ("returned", "s1", 7, "z")], "it returned x, and then z"),
         ([HAPPENED, ("happened", "e1", 7, "z")], "it happened 2 times, under the tokens 5, 7"),
         ([("happened", "e1", 7, "z")], "its outcome is z, but the task tells y"),
+        ([RAN, ("child", "c0", 5, "t2"), ("child", "c0", 7, "t2")], ""),  # it was retried
+        ([RAN, ("child", "c0", 5, "t2"), ("child", "c0", 7, "t3")], "2 children: t2, t3"),
     ],
 )
 def test_steps_and_effects(notes: list[Note], complaint: str) -> None:

@@ -11,6 +11,7 @@ from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.family import Parent
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
+from coord.core.workflows.queries.lookahead import opened_by
 from tests.unit.core.test_covering_levels import machine_at
 
 STEP, TAKEN, WAITED = EntryState.STEP, EntryState.TAKEN, EntryState.WAITED
@@ -32,6 +33,18 @@ class Holder:
     def entries(self):
         entries = journal_of(self.machine.state).entries.of(serial_of(self.held[0]))
         return [(one.state, one.signal or one.outcome) for one in entries]
+
+
+def test_the_child_of_a_pinned_run_is_expected_with_its_demands():
+    machine, apply = machine_at(15)
+    task_id = apply(SubmitTasks([TaskSpec("q", b"")], version="v1")).tasks[0][0]
+    apply(SubmitTasks([TaskSpec("other", b"")]))
+    apply(ClaimTasks(("other",), 1, 9_000))
+    task = machine.state.tasks[serial_of(task_id)]
+    parent = Parent(task_id, 0, True, token_step="draw")
+    spec = TaskSpec("other", b"", idempotency_key="a")
+    opened = opened_by(machine.state, "", SubmitTasks([spec], parent=parent, version="v1"))
+    assert opened == {(("", "other"), ("", task.needs.demands)): 1}
 
 
 def test_a_submit_records_its_token_once():

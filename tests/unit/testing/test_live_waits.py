@@ -287,12 +287,13 @@ def mixed():
 
     @agent.task()
     async def child(number: int) -> int:
-        await asyncio.sleep(0.02)
+        await asyncio.sleep(0.05 if number else 0)
         return number
 
     @agent.task()
     async def run(ctx: Context) -> list[int]:
         await ctx.sleep(10)
+        assert [await ctx.call(child, 0), await ctx.call(child, 0)] == [0, 0]  # quick ones
         found = [await ctx.call(child, 1), await ctx.wait("go", returns=int)]
         found.append(await ctx.receive("box", returns=int))
         return [*found, *await asyncio.gather(ctx.call(child, 4), ctx.call(child, 5))]

@@ -107,14 +107,40 @@ async def in_turn(ctx: Context, count: int) -> list[int]:
     return [await ctx.call(double, number) for number in range(count)]
 
 
-async def test_a_child_in_turn_takes_four_log_entries(cluster):
+@pytest.mark.parametrize(("keep_alive", "entries"), [(False, 4), (True, 3)])
+async def test_the_log_entries_of_a_child_in_turn(keep_alive, entries):
     """Its submit and claim, its result, and its collection are sequential. The step that records
-    its ID is written while it runs."""
+    its ID is written while it runs, or in a long run with its collection."""
     lengths = []
-    for count in 1, 1, 11:
-        assert await (await in_turn.submit(count)).result() == [*range(0, 2 * count, 2)]
-        lengths.append(await log_length(cluster))
-    assert (lengths[2] - lengths[1]) - (lengths[1] - lengths[0]) <= 4 * 10
+    async with LocalCluster(keep_alive=keep_alive) as cluster:
+        cluster.work(agent)
+        for count in 1, 1, 11:
+            parent = await in_turn.submit(count)
+            assert await parent.result() == [*range(0, 2 * count, 2)]
+            lengths.append(await log_length(cluster))
+        assert len(await cluster.client.journal.read(parent.task_id)) == 5 * 11
+    assert (lengths[2] - lengths[1]) - (lengths[1] - lengths[0]) <= entries * 10
+
+
+@agent.task()
+async def quick_and_then_slow(ctx: Context, timeout_s: int | None) -> int:
+    await ctx.call(double, 1)
+    async with asyncio.timeout(timeout_s):  # it keeps the task from suspending
+        return await ctx.call(TOOL, 7)
+
+
+@pytest.mark.parametrize("timeout_s", [None, 600])
+async def test_a_slow_child_is_recorded_soon_although_a_quick_one_was_expected(timeout_s):
+    async with LocalCluster(keep_alive=True) as cluster:
+        client = cluster.client
+        cluster.work(agent)
+        parent = await quick_and_then_slow.submit(timeout_s)
+        await cluster.advance(0.1)
+        (task,) = await client.tasks.claim(["tools"])
+        outcomes = [one.outcome for one in await client.journal.read(parent.task_id)]
+        assert f'"{task.task_id}"'.encode() in outcomes
+        await client.tasks.complete(task, task.payload)
+        assert await parent.result() == 7
 
 
 @agent.task()

@@ -253,6 +253,8 @@ def _waive_estimates(spending: Spending, task: Task, lease: Lease) -> None:
 
 def _final_bookings(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> list[Booking]:
     """Return the bookings for what budgets are charged when a lease releases its limits."""
+    if task.spending is None and not (lease.uses or reservations.reserved_limits(task)):
+        return []
     given, estimates, reported = Amounts(), Amounts(), lease.charges or {}
     ending = reservations.ending_of(task, lease)
     for name, cost in reservations.reserved_limits(task):
