@@ -99,6 +99,7 @@ class HeldTask:
     requests_in_flight = 0  # to the cluster, which the SDK repeats through an outage
     is_paused = False  # the task or an ancestor is, so no new step may start
     on_pause: Callable[[], None] | None = None  # called when `is_paused` has changed
+    has_timeout = False  # the worker limits the attempt's duration
     continued_s = float("-inf")  # when its last live wait ended; infinite during one
     source_check: SourceCheck | None = None
 

@@ -544,6 +544,7 @@ class Worker:
         limits_ms = [self._runner.timeout_ms(held), held.claim.attempt_timeout_ms]
         limit_ms = min((limit for limit in limits_ms if limit), default=0)
         if limit_ms:
+            held.has_timeout = True
             self._time_out(limit_ms / 1000, handler, held, limit_ms)
         held.on_end_by(lambda: _cancel_in_time(handler, held))
         return handler

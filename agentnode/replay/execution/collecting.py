@@ -95,7 +95,9 @@ class Collector:
             wait_ms = _QUICK_MS if may_stay and self.expects_quick_child else 0
             self._results.update(found := await self._completed([due.child], wait_ms))
             is_quick = clock.now_s() - self.submitted_s < _QUICK_MS / 1_000
-            self.expects_quick_child = may_stay and is_quick and bool(found)
+            # Only a wait that the cluster knows of restarts the timeouts.
+            is_timed = self._held.has_timeout or self._held.claim.progress_timeout_ms > 0
+            self.expects_quick_child = may_stay and is_quick and bool(found) and not is_timed
         return due if self._results.get(due.child) is not None else None
 
     async def _completed(self, children: Sequence[str], wait_ms: int = 0) -> dict[str, bytes]:

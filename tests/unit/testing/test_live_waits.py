@@ -282,6 +282,24 @@ async def test_the_memory_for_waiting_runs_is_bounded(monkeypatch, name, most):
         assert sorted(states) == [TaskState.CLAIMED] * 2 + [TaskState.SUSPENDED] * 2
 
 
+@pytest.mark.parametrize("option", ["attempt_timeout_ms", "progress_timeout_ms"])
+async def test_waiting_for_quick_children_uses_up_no_timeout(option):
+    agent = Agent(queue="q")
+
+    @agent.task()
+    async def child(number: int) -> None:
+        await asyncio.sleep(0.015 if number else 0)
+
+    @agent.task(max_attempts=1, **{option: 50})
+    async def run(ctx: Context) -> None:
+        for number in range(6):
+            await ctx.call(child, number)
+
+    async with checked_cluster(keep_alive=True) as cluster:
+        cluster.work(agent)
+        await (await run.submit()).result()
+
+
 def mixed():
     agent = Agent(queue="q")
 
