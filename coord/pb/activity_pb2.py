@@ -16,7 +16,7 @@ _sym_db = _symbol_database.Default()
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x63oord/v1/activity.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"\'\n\x12GetActivityRequest\x12\x11\n\twindow_ms\x18\x01 \x01(\x04\"t\n\rActivityPoint\x12\x0f\n\x07unix_ms\x18\x01 \x01(\x04\x12\x11\n\tsubmitted\x18\x02 \x01(\x04\x12\x11\n\tcompleted\x18\x03 \x01(\x04\x12\x0c\n\x04\x64\x65\x61\x64\x18\x04 \x01(\x04\x12\r\n\x05ready\x18\x05 \x01(\x04\x12\x0f\n\x07running\x18\x06 \x01(\x04\"y\n\x13GetActivityResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07step_ms\x18\x02 \x01(\x04\x12\'\n\x06points\x18\x03 \x03(\x0b\x32\x17.coord.v1.ActivityPoint2N\n\x08\x41\x63tivity\x12\x42\n\x03Get\x12\x1c.coord.v1.GetActivityRequest\x1a\x1d.coord.v1.GetActivityResponseB8\n\x08\x63oord.v1B\x12\x41\x63tivityOuterClassZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x63oord/v1/activity.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"\'\n\x12GetActivityRequest\x12\x11\n\twindow_ms\x18\x01 \x01(\x04\"t\n\rActivityPoint\x12\x0f\n\x07unix_ms\x18\x01 \x01(\x04\x12\x11\n\tsubmitted\x18\x02 \x01(\x04\x12\x11\n\tcompleted\x18\x03 \x01(\x04\x12\x0c\n\x04\x64\x65\x61\x64\x18\x04 \x01(\x04\x12\r\n\x05ready\x18\x05 \x01(\x04\x12\x0f\n\x07running\x18\x06 \x01(\x04\"y\n\x13GetActivityResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07step_ms\x18\x02 \x01(\x04\x12\'\n\x06points\x18\x03 \x03(\x0b\x32\x17.coord.v1.ActivityPoint\"\x17\n\x15\x43ountAttentionRequest\"\xc2\x02\n\x16\x43ountAttentionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x1e\n\x11pending_decisions\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x19\n\x0cparked_tasks\x18\x03 \x01(\x04H\x01\x88\x01\x01\x12\x1d\n\x10\x66\x61iled_workflows\x18\x04 \x01(\x04H\x02\x88\x01\x01\x12 \n\x13timed_out_workflows\x18\x05 \x01(\x04H\x03\x88\x01\x01\x12\x1b\n\x0eheld_mailboxes\x18\x06 \x01(\x04H\x04\x88\x01\x01\x42\x14\n\x12_pending_decisionsB\x0f\n\r_parked_tasksB\x13\n\x11_failed_workflowsB\x16\n\x14_timed_out_workflowsB\x11\n\x0f_held_mailboxes2\xa3\x01\n\x08\x41\x63tivity\x12\x42\n\x03Get\x12\x1c.coord.v1.GetActivityRequest\x1a\x1d.coord.v1.GetActivityResponse\x12S\n\x0e\x43ountAttention\x12\x1f.coord.v1.CountAttentionRequest\x1a .coord.v1.CountAttentionResponseB8\n\x08\x63oord.v1B\x12\x41\x63tivityOuterClassZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -30,6 +30,10 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ACTIVITYPOINT']._serialized_end=217
   _globals['_GETACTIVITYRESPONSE']._serialized_start=219
   _globals['_GETACTIVITYRESPONSE']._serialized_end=340
-  _globals['_ACTIVITY']._serialized_start=342
-  _globals['_ACTIVITY']._serialized_end=420
+  _globals['_COUNTATTENTIONREQUEST']._serialized_start=342
+  _globals['_COUNTATTENTIONREQUEST']._serialized_end=365
+  _globals['_COUNTATTENTIONRESPONSE']._serialized_start=368
+  _globals['_COUNTATTENTIONRESPONSE']._serialized_end=690
+  _globals['_ACTIVITY']._serialized_start=693
+  _globals['_ACTIVITY']._serialized_end=856
 # @@protoc_insertion_point(module_scope)

@@ -38,3 +38,23 @@ class GetActivityResponse(_message.Message):
     step_ms: int
     points: _containers.RepeatedCompositeFieldContainer[ActivityPoint]
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., step_ms: _Optional[int] = ..., points: _Optional[_Iterable[_Union[ActivityPoint, _Mapping]]] = ...) -> None: ...
+
+class CountAttentionRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class CountAttentionResponse(_message.Message):
+    __slots__ = ("header", "pending_decisions", "parked_tasks", "failed_workflows", "timed_out_workflows", "held_mailboxes")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    PENDING_DECISIONS_FIELD_NUMBER: _ClassVar[int]
+    PARKED_TASKS_FIELD_NUMBER: _ClassVar[int]
+    FAILED_WORKFLOWS_FIELD_NUMBER: _ClassVar[int]
+    TIMED_OUT_WORKFLOWS_FIELD_NUMBER: _ClassVar[int]
+    HELD_MAILBOXES_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    pending_decisions: int
+    parked_tasks: int
+    failed_workflows: int
+    timed_out_workflows: int
+    held_mailboxes: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., pending_decisions: _Optional[int] = ..., parked_tasks: _Optional[int] = ..., failed_workflows: _Optional[int] = ..., timed_out_workflows: _Optional[int] = ..., held_mailboxes: _Optional[int] = ...) -> None: ...

@@ -20,6 +20,11 @@ class ActivityStub:
                 request_serializer=coord_dot_v1_dot_activity__pb2.GetActivityRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_activity__pb2.GetActivityResponse.FromString,
                 _registered_method=True)
+        self.CountAttention = channel.unary_unary(
+                '/coord.v1.Activity/CountAttention',
+                request_serializer=coord_dot_v1_dot_activity__pb2.CountAttentionRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_activity__pb2.CountAttentionResponse.FromString,
+                _registered_method=True)
 
 
 class ActivityServicer:
@@ -33,6 +38,13 @@ class ActivityServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CountAttention(self, request, context):
+        """Counts what waits for a person in the namespace. The counts are exact and come from indexes.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ActivityServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -40,6 +52,11 @@ def add_ActivityServicer_to_server(servicer, server):
                     servicer.Get,
                     request_deserializer=coord_dot_v1_dot_activity__pb2.GetActivityRequest.FromString,
                     response_serializer=coord_dot_v1_dot_activity__pb2.GetActivityResponse.SerializeToString,
+            ),
+            'CountAttention': grpc.unary_unary_rpc_method_handler(
+                    servicer.CountAttention,
+                    request_deserializer=coord_dot_v1_dot_activity__pb2.CountAttentionRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_activity__pb2.CountAttentionResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -69,6 +86,33 @@ class Activity:
             '/coord.v1.Activity/Get',
             coord_dot_v1_dot_activity__pb2.GetActivityRequest.SerializeToString,
             coord_dot_v1_dot_activity__pb2.GetActivityResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CountAttention(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Activity/CountAttention',
+            coord_dot_v1_dot_activity__pb2.CountAttentionRequest.SerializeToString,
+            coord_dot_v1_dot_activity__pb2.CountAttentionResponse.FromString,
             options,
             channel_credentials,
             insecure,

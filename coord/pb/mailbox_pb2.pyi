@@ -194,14 +194,16 @@ class MailboxInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., unread: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., waiting: _Optional[int] = ..., task_id: _Optional[str] = ..., dead_letters: _Optional[int] = ..., blocked: _Optional[str] = ..., paused_task_id: _Optional[str] = ..., saved_by_task_id: _Optional[str] = ...) -> None: ...
 
 class ListMailboxesRequest(_message.Message):
-    __slots__ = ("prefix", "limit", "after_name")
+    __slots__ = ("prefix", "limit", "after_name", "held")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     AFTER_NAME_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     limit: int
     after_name: str
-    def __init__(self, prefix: _Optional[str] = ..., limit: _Optional[int] = ..., after_name: _Optional[str] = ...) -> None: ...
+    held: bool
+    def __init__(self, prefix: _Optional[str] = ..., limit: _Optional[int] = ..., after_name: _Optional[str] = ..., held: _Optional[bool] = ...) -> None: ...
 
 class ListMailboxesResponse(_message.Message):
     __slots__ = ("header", "mailboxes", "more")

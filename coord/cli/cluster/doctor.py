@@ -27,6 +27,7 @@ from coord.cli.output import Output
 from coord.cli.remote import Remote, remote
 from coord.client import Client
 from coord.client.auth_types import TokenInfo, User
+from coord.client.diagnosis.attention import count_attention
 from coord.client.diagnosis.split_brain import compare_histories
 from coord.client.diagnosis.unserved import unserved_runs
 from coord.client.owned.unowned import unowned_data
@@ -65,7 +66,8 @@ async def doctor(
             "--strict",
             help="Also exit with 1 on warnings and skipped checks. The checks of tokens and of "
             "split brain are exempt if you lack permission to run them. The checks of object "
-            "counts, of roles, of soft budgets and of dead or parked runs are always exempt.",
+            "counts, of roles, of soft budgets, of dead or parked runs and of held mailboxes are "
+            "always exempt.",
         ),
     ] = False,
 ) -> None:
@@ -73,8 +75,9 @@ async def doctor(
 
     Checks quorum, split brain, alarms, disks, clocks, network delay, the leader's load, versions,
     certificates, tokens, quotas, object counts, backups, schedules, budgets, cleanups, pinned runs,
-    dead and parked runs, the hold after a restore, and data that no declaration owns. Works without
-    a leader. Exits with 1 if it finds a problem, and with 3 if no node responds."""
+    dead and parked runs, held mailboxes, the hold after a restore, and data that no declaration
+    owns. Works without a leader. Exits with 1 if it finds a problem, and with 3 if no node
+    responds."""
     try:
         async with cli.client() as client:
             evidence = await _collect(client, cli)
@@ -139,6 +142,8 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
         evidence.limits = await _or_missing(client.limits.list())
         evidence.unserved = await _or_missing(unserved_runs(client))
         evidence.parked = await _or_missing(count_parked(client))
+        counts = await _or_missing(count_attention(client))
+        evidence.held = 0 if isinstance(counts, Missing) else counts.get("held_mailboxes", 0)
         quota = await _or_missing(client.cluster.quota())
         evidence.counts = quota if isinstance(quota, Missing) else quota.counts
         if not isinstance(quota, Missing) and any(x.kind == OF_ONE_TOPIC for x in quota.counts):

@@ -138,6 +138,7 @@ class Evidence:
     stalled: Sequence[str] | Missing = ()  # dead runs whose cleanups wait; at most MAX_STALLED
     unserved: Sequence[Unserved] | Missing = ()
     parked: ParkedCounts | Missing = field(default_factory=lambda: ParkedCounts(Counter(), True))
+    held: int = 0  # mailboxes
     topics: Sequence[TopicInfo] | Missing = ()  # only if one has many subscriptions
     comparison: Comparison = field(default_factory=Comparison)
     partial: Missing | None = None  # why `status` may come from a log that is not replayed yet
@@ -901,6 +902,12 @@ def _releases(evidence: Evidence) -> Iterator[Result]:
 
 def _runs(evidence: Evidence) -> Iterator[Result]:
     queues, parked = evidence.queues, evidence.parked
+    if held := evidence.held:
+        yield Result(
+            Status.WARNING,
+            "1 mailbox is held" if held == 1 else f"{held:,} mailboxes are held",
+            "A held mailbox delivers no messages. See why with `coord mailbox list --held`.",
+        )
     if isinstance(parked, Missing):
         yield _skipped("parked runs", parked)
     else:

@@ -161,10 +161,18 @@ async def members(cli: Remote, group_name: Group) -> None:
 
 
 @remote(app, "list")
-async def list_mailboxes(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000) -> None:
+async def list_mailboxes(
+    cli: Remote,
+    prefix: Prefix = "",
+    limit: Limit = 1_000,
+    held: Annotated[
+        bool,
+        typer.Option("--held", help="Only held mailboxes, which wait for an operator."),
+    ] = False,
+) -> None:
     """List mailboxes, with their unread messages and the tasks that read them."""
     async with cli.client() as client:
-        found = await client.mailboxes.list(prefix, limit=limit + 1)
+        found = await client.mailboxes.list(prefix, held=held, limit=limit + 1)
     found = cli.cut(found, limit)
     if cli.out.is_json:
         cli.out.json({"mailboxes": [asdict(one) for one in found], "more": bool(cli.cut_note)})
@@ -189,7 +197,7 @@ async def list_mailboxes(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000)
             )
             for x in found
         ],
-        "no mailboxes",
+        "no held mailboxes" if held else "no mailboxes",
     )
     _note_blocked((one.name.partition("/")[0], one.blocked) for one in found)
     for one in found:

@@ -269,14 +269,16 @@ class Mailboxes(ReportsUnkeyed):
         self,
         prefix: str = "",
         *,
+        held: bool = False,
         limit: int | None = None,
         after: str = "",
         stale: Stale | None = None,
         timeout_ms: Duration | None = None,
     ) -> builtins.list[MailboxInfo]:
         """Return the mailboxes whose names start with `prefix` and come after `after`,
-        sorted by name."""
-        request = pb.ListMailboxesRequest(prefix=prefix, after_name=after)
+        sorted by name. With `held`, return only those that deliver nothing until an operator
+        handles their dead letters."""
+        request = pb.ListMailboxesRequest(prefix=prefix, after_name=after, held=held)
         pager = Pager(self._core, timeout_ms, limit, stale, per_page=True)
         return [
             MailboxInfo(
@@ -291,6 +293,7 @@ class Mailboxes(ReportsUnkeyed):
             )
             async for reply in pager.pages(LIST_MAILBOXES, request, "mailboxes", after_name="name")
             for one in reply.mailboxes
+            if one.blocked or not held  # an older node ignores `held`
         ]
 
     async def delete(

@@ -12,27 +12,10 @@ from typing import Final
 
 from coord.common.journal_keys import RESTART_KEY, discarded_key
 from coord.common.records import NamedTuple
-from coord.core.base.context import Caller
 from coord.core.journal.state import APPROVAL, Entry, EntryState, JournalTables
+from coord.core.tasks.asking import Terms
 
 _HAS_ASKED: Final = "has_asked"  # in the detail of a restart's entry
-
-
-class Terms(NamedTuple):
-    """The terms of a request. `ends_at_ms` is its deadline in cluster time, or 0. It is `withdrawn`
-    while the handler has cancelled its call."""
-
-    roles: Sequence[str]
-    summary: str
-    ends_at_ms: int
-    withdrawn: bool = False
-
-    def detail(self) -> str:
-        return json.dumps(self._asdict())
-
-    def admit(self, caller: Caller, namespace: str) -> bool:
-        """Return whether the caller has one of the roles."""
-        return any(caller.has_role(role, namespace) for role in self.roles)
 
 
 class Decision(NamedTuple):

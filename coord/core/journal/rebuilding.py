@@ -30,7 +30,7 @@ def rebuild(ctx: Context, tables: JournalTables) -> None:
         journal.count(ctx.limits, entry)
         journal.note(number, entry)
         if journal.approvals:
-            index_approval(tables, serial, journal.approvals, entry)
+            index_approval(ctx, tables, serial, journal.approvals, entry)
         if isinstance(entry.outcome, Ref):
             owner = tasks.tasks.get(serial)
             ctx.refs.restored(OWNERLESS if owner is None else owner.queue[0], entry.outcome)
@@ -72,5 +72,5 @@ def _rebuild_sealed(ctx: Context, tables: JournalTables, serial: int, packed: Pa
     if APPROVAL.encode() in packed.data:
         journal, entries = tables.storage.decoded(serial)
         for entry in entries:
-            index_approval(tables, serial, journal.approvals or {}, entry)
+            index_approval(ctx, tables, serial, journal.approvals or {}, entry)
     return header.size

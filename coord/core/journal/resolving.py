@@ -53,6 +53,7 @@ from coord.core.journal.state import (
     add_entry,
     check_room,
     set_outcome,
+    unlist_request,
 )
 from coord.core.locks.of_runs import end_block
 from coord.core.state import State
@@ -333,6 +334,7 @@ def _discard_entry(
     ctx: Context, tables: JournalTables, task: Task, journal: Journal, number: int
 ) -> None:
     entry = tables.entries.edit((task.serial, number))
+    unlist_request(tables, (task.serial, number))
     if block := block_begun_by(entry):
         end_block(ctx, tables.tasks.locks, (task.serial, block))
     is_signal = entry.state in {_SIGNAL, _TAKEN}

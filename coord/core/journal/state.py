@@ -32,6 +32,7 @@ from coord.core.journal.packing import (
 )
 from coord.core.locks.of_runs import end_block
 from coord.core.tasks.accounting import grow_journal
+from coord.core.tasks.asking import index_request
 from coord.core.tasks.attempts import keeping_alive
 from coord.core.tasks.events import Change
 from coord.core.tasks.mail import MAILBOX
@@ -476,7 +477,7 @@ def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> 
     number = journal.last + 1
     journal.note(number, entry)
     if journal.approvals:
-        index_approval(tables, task.serial, journal.approvals, entry)
+        index_approval(ctx, tables, task.serial, journal.approvals, entry)
     if entry.state in _SIGNALS:
         tables.tasks.events.note(Change.SIGNALLED, task, 0, entry.signal)
     entry.outcome = ctx.refs.hold(task.queue[0], entry.outcome)
@@ -490,23 +491,27 @@ def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> 
 
 
 def index_approval(
-    tables: JournalTables, serial: int, requests: Mapping[str, int], entry: Entry
+    ctx: Context, tables: JournalTables, serial: int, requests: Mapping[str, int], entry: Entry
 ) -> None:
-    """Update `undecided` for a new entry, which may be a request or its decision."""
+    """Update the indexes for a new entry, which may be a request or its decision."""
     if number := requests.get(entry.signal):
-        _unlist(tables, (serial, number))
+        unlist_request(tables, (serial, number))
         if entry.state == _STEP:
             tables.undecided.add((serial, number))
+            if (task := tables.tasks.tasks.get(serial)) is not None:
+                index_request(ctx, tables.tasks, task, number, entry.signal, entry.detail)
 
 
-def _unlist(tables: JournalTables, at: EntryId) -> None:
+def unlist_request(tables: JournalTables, at: EntryId) -> None:
+    """Remove an entry from the indexes of undecided requests, if it is there."""
     if at in tables.undecided:
         tables.undecided.remove(at)
+        tables.tasks.questions.discard(*at)
 
 
 def _unlist_all(tables: JournalTables, serial: int) -> None:
     for at in list(tables.undecided.between((serial, 0), (serial + 1, 0))):
-        tables.undecided.remove(at)
+        unlist_request(tables, at)
 
 
 def set_outcome(ctx: Context, tables: JournalTables, task: Task, entry: Entry, new: Value) -> None:

@@ -20,7 +20,7 @@ from coord.core.tasks.accounting import is_compact, task_size, tombstone_size
 from coord.core.tasks.attempts.invariants import check_reservations
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, attempts_allowed
-from coord.core.tasks.parking import is_kept_from_workers
+from coord.core.tasks.parking import is_kept_from_workers, parked_reason
 from coord.core.tasks.queues.exclusion import is_holder
 from coord.core.tasks.queues.indexes import KeyedTasks
 from coord.core.tasks.queues.quota import kept_tasks, taken_by_tasks
@@ -46,6 +46,8 @@ def check(state: State) -> None:
         for serial in held_by(session, TASK):
             held = serial in state.tasks and state.tasks[serial].lease is not None
             invariant(held, "session holds a claimed task", (session_id, serial))
+    parked = [(one.queue[0], one.serial) for one in state.tasks.values() if parked_reason(one)]
+    invariant(sorted(parked) == list(state.task_tables.parked), "index of parked tasks", parked)
     _check_finished(state)
     _check_retries(state)
     _check_gangs(state)

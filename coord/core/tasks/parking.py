@@ -54,6 +54,24 @@ def parked_reason(task: Task) -> str:
     return task.given_back.reason if rejections_of(task) or has_changed(task) else ""
 
 
+def index_parked(tables: TaskTables, task: Task) -> None:
+    """Update `TaskTables.parked` for a task that a worker has returned, now or earlier."""
+    key, is_parked = (task.queue[0], task.serial), bool(parked_reason(task))
+    if is_parked != (key in tables.parked):
+        (tables.parked.add if is_parked else tables.parked.remove)(key)
+
+
+def clear_return(tables: TaskTables, task: Task) -> None:
+    """Drop the record of why a task was returned, which ends its parking."""
+    task.given_back = None
+    index_parked(tables, task)
+
+
+def parked_in(tables: TaskTables, namespace: str) -> int:
+    """Return the number of parked tasks in a namespace."""
+    return tables.parked.rank((namespace + "\0", 0)) - tables.parked.rank((namespace, 0))
+
+
 def has_changed(task: Task) -> bool:
     """Return whether a task is parked because its replay cannot continue."""
     return return_cause(task) in OF_REPLAY

@@ -18,6 +18,7 @@ from coord.core.sessions.state import known_session
 from coord.core.tasks.accounting import add_size, is_compact, resize, task_size, tombstone_size
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for, reserved_limits
 from coord.core.tasks.orphans import must_rest
+from coord.core.tasks.parking import index_parked
 from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.exclusion import index_holder, is_holder
 from coord.core.tasks.queues.quota import count_namespaces
@@ -55,6 +56,8 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
             task.needs = tables.share_needs(task.needs)
         if task.idempotency_key:
             queue.known_keys.put(task.idempotency_key, task.serial)
+        if task.given_back is not None:
+            index_parked(tables, task)
     _load_orders(tables)
     _load_accounts(tables)
     _enter_all(ctx, tables, queues, tasks)

@@ -10,6 +10,7 @@ from typing import Any, Final, TypeVar
 from coord.core.base.context import Context
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name
+from coord.core.base.questions import Questions
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.timers import Timers
@@ -88,7 +89,9 @@ class TaskTables:
         "mail",
         "namespace_quotas",
         "other_bytes",
+        "parked",
         "prefixes",
+        "questions",
         "queues",
         "recorder",
         "redrives",
@@ -158,6 +161,8 @@ class TaskTables:
         self.other_bytes: dict[str, int] = {}  # that other domains hold in each namespace
         self.mail = Mail()
         self.live_waits = LiveWaits()
+        self.parked: SortedKeys[tuple[str, int]] = SortedKeys()  # by namespace and serial
+        self.questions = Questions()  # see `coord.core.tasks.asking`
         # By queue and key: see `coord.core.tasks.queues.exclusion`.
         self.key_holders: dict[tuple[Name, str], tuple[int, ...]] = {}
         self.tasks_size = 0  # bytes of all tasks and tombstones: coord.core.tasks.accounting

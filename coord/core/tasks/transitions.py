@@ -28,6 +28,7 @@ from coord.core.scheduling.limits.keys import look_for
 from coord.core.scheduling.needs import Needs, with_costs, with_rejections
 from coord.core.sessions.holdings import TASK
 from coord.core.tasks.accounting import resize, task_size
+from coord.core.tasks.asking import review_requests
 from coord.core.tasks.attempts import reservations
 from coord.core.tasks.attempts.hard_budgets import await_refused, stop_awaiting
 from coord.core.tasks.attempts.requests import settle_lease
@@ -37,7 +38,7 @@ from coord.core.tasks.covering import keeper_ahead, review_waiters, yield_key
 from coord.core.tasks.events import Change
 from coord.core.tasks.holding import holding_pause, mark_active
 from coord.core.tasks.orphans import come_to_rest, must_rest
-from coord.core.tasks.parking import is_kept_from_workers
+from coord.core.tasks.parking import clear_return, index_parked, is_kept_from_workers
 from coord.core.tasks.queues import ranks
 from coord.core.tasks.queues.exclusion import choose_gate, take_key
 from coord.core.tasks.queues.records import Queue
@@ -169,7 +170,8 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
     task.since_ms = ctx.now_ms
     task.attempt += 1
     task.progress_permille = 0
-    task.given_back = None
+    if task.given_back is not None:
+        clear_return(tables, task)
     task.lease = lease
     queue.claimed.add(task.serial)
     tables.sessions.hold(lease.session_id, TASK, task.serial)
@@ -376,6 +378,10 @@ def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
             come_to_rest(ctx, tables, queue, task)
     if task.needs is not None and not task.finished:
         enter_keyed(queue, task, task.needs)
+    if task.given_back is not None:
+        index_parked(tables, task)
+    if task.serial in tables.questions.of_run:
+        review_requests(ctx, tables, task)
     tables.events.note(_STATE, task)
 
 

@@ -23,7 +23,7 @@ from coord.core.scheduling.needs import Needs, Rejections, pinned_to, with_rejec
 from coord.core.scheduling.state import note_code, worker_for_edit
 from coord.core.scheduling.versions import version_in, with_version
 from coord.core.tasks.attempts.reservations import gates_for
-from coord.core.tasks.parking import has_changed, is_foreign, rejections_of
+from coord.core.tasks.parking import clear_return, has_changed, is_foreign, rejections_of
 from coord.core.tasks.queues.ranks import change_needs
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.states import READY, SUSPENDED
@@ -159,7 +159,8 @@ def clear_rejections(ctx: Context, tables: TaskTables, task: Task) -> None:
 def offer_again(ctx: Context, tables: TaskTables, task: Task) -> None:
     """End the parking of a task, which keeps its place in its queue. `task` comes from `edit`."""
     queue = tables.queues.edit(task.queue)
-    task.given_back, task.is_behind, task.is_bound = None, False, False
+    clear_return(tables, task)
+    task.is_behind = task.is_bound = False
     clear_rejections(ctx, tables, task)
     if task.state is SUSPENDED:  # its workflow is paused
         task.mod_revision = ctx.next_revision()

@@ -48,6 +48,9 @@ def check(state: State) -> None:
             listed += 1
     invariant(listed == len(tables.subscriptions), "topics list their subscriptions", listed)
     invariant(dead_letters == tables.dead_letters, "number of dead letters", dead_letters)
+    readers = tables.subscriptions.values()
+    held = sorted([one.topic.name for one in readers if one.progress and one.progress.held])
+    invariant(held == list(tables.held), "index of held mailboxes", held)
     for serial in [key[0] for key in (*tables.messages, *tables.pending)]:
         invariant(serial in owners, "a row has an owner, or is garbage", serial)
     _check_timers(state, tables)

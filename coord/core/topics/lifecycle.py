@@ -118,7 +118,9 @@ def _remove_subscription(ctx: Context, tables: TopicTables, one: Subscription) -
     if one.progress is not None:
         tables.dead_letters -= len(one.progress.dead)
         tables.deleted.insert(one.id, namespace)
-        one.progress = None
+        was_held, one.progress = bool(one.progress.held), None
+        if was_held:
+            tables.index_hold(one)
     ctx.announce(TopicEvent.READY, str(one.id))
 
 

@@ -101,6 +101,7 @@ def bury(
     tables.dead_letters += 1
     if pending.is_held:
         progress.held.add(offset)
+        tables.index_hold(subscription)
     kept_ms = 0 if pending.is_held else subscription.settings.dead_letter_ms
     _set_timer(ctx, (subscription.id, offset), pending, ctx.now_ms + kept_ms if kept_ms else 0)
 
@@ -213,7 +214,9 @@ def _leave(tables: TopicTables, subscription: Subscription, offset: int, pending
     progress = progress_of(subscription)
     if pending.state == DEAD:
         progress.dead.remove(offset)
-        progress.held.discard(offset)
+        if offset in progress.held:
+            progress.held.remove(offset)
+            tables.index_hold(subscription)
         tables.dead_letters -= 1
         return
     _leave_state(progress, offset, pending)

@@ -122,10 +122,14 @@ def subscription_info(tables: TopicTables, one: Subscription, now_ms: int) -> Su
     )
 
 
-def topic_step(tables: TopicTables, namespace: str, prefix: str, count: int, after: str) -> Step:
-    """Return up to `count` names that begin with `prefix` and come after `after`."""
+def topic_step(
+    tables: TopicTables, namespace: str, prefix: str, count: int, after: str, *, held: bool = False
+) -> Step:
+    """Return up to `count` names that begin with `prefix` and come after `after`. With `held`, only
+    the topics of held mailboxes count."""
     low = max(prefix, after + "\0" if after else "")
-    keys = islice(tables.topics.keys_between((namespace, low), end_of(namespace)), count + 1)
+    between = tables.held.between if held else tables.topics.keys_between
+    keys = islice(between((namespace, low), end_of(namespace)), count + 1)
     names = [name for _, name in keys if name.startswith(prefix)]
     found = names[:count]
     return Step(tuple(found), found[-1] if found else after, len(names) <= count)

@@ -9,6 +9,7 @@ from coord.core.base.context import Context
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
+from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import Table
 from coord.core.base.values import Ref
 from coord.core.cluster.hold import revision_after_restore
@@ -63,6 +64,7 @@ class TopicTables:
         "deleted",
         "end_hold",
         "has_content",
+        "held",
         "known_ids",
         "listener",
         "messages",
@@ -99,6 +101,7 @@ class TopicTables:
         # ---- derived
         self.size = 0  # in bytes, without the fixed part of pending messages
         self.dead_letters = 0
+        self.held: SortedKeys[Name] = SortedKeys()  # the topics of held mailboxes
         self._shared: dict[Any, Any] = {}
 
     def tables(self) -> list[Table[Any, Any]]:
@@ -211,6 +214,13 @@ class TopicTables:
         if topic.overdue.messages:
             self.tasks.extensions.count_topic(*self.evictable(topic), change)
 
+    def index_hold(self, subscription: Subscription) -> None:
+        """Update `held` for a subscription that has gained or lost held dead letters."""
+        name, progress = subscription.topic.name, subscription.progress
+        is_held = progress is not None and bool(progress.held)
+        if is_held != (name in self.held):
+            (self.held.add if is_held else self.held.remove)(name)
+
     def notify(self, topic: Topic) -> None:
         """Call the listener, if there is one."""
         if self.listener is not None:
@@ -296,6 +306,8 @@ def _rebuild_pending(
                 owner.progress = Progress()
             index_pending(owner.progress, key[1], pending)
             tables.dead_letters += int(pending.state == DEAD)
+            if pending.is_held:
+                tables.index_hold(owner)
 
 
 def index_pending(progress: Progress, offset: int, pending: Pending) -> None:

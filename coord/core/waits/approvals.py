@@ -28,7 +28,7 @@ from coord.core.base.request import Done
 from coord.core.base.values import Value
 from coord.core.blobs.attaching import OUTCOME, check_upload, take_upload, use_up
 from coord.core.domain import CommandSpec, always, under_way
-from coord.core.journal.approvals import Request, Terms, has_lost_request, request_at, requests_of
+from coord.core.journal.approvals import Request, has_lost_request, request_at, requests_of
 from coord.core.journal.calls import (
     JournalCall,
     Recorded,
@@ -41,6 +41,7 @@ from coord.core.journal.queries import journal_of
 from coord.core.journal.state import APPROVAL, Entry, EntryState, JournalTables, add_entry
 from coord.core.state import State
 from coord.core.tasks.accounting import grow_journal
+from coord.core.tasks.asking import Terms, index_request
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
 from coord.core.tasks.commands.shared import HOLDS
 from coord.core.tasks.errors import task_finished, task_not_found
@@ -150,6 +151,8 @@ def _withdraw(ctx: Context, tables: WaitTables, command: WithdrawApproval) -> Re
         detail = request.terms._replace(withdrawn=not command.reopen).detail()
         grow_journal(journals.tasks, task, len(detail) - len(entry.detail))
         entry.detail = detail
+        if request.decision is None:
+            index_request(ctx, journals.tasks, task, request.number, entry.signal, detail)
         task.mod_revision = ctx.next_revision()
     return Done(task.mod_revision)
 

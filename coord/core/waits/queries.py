@@ -12,8 +12,8 @@ from coord.core.journal.approvals import Request, request_at
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import EntryId
 from coord.core.state import State
+from coord.core.tasks.asking import waits_elsewhere
 from coord.core.tasks.records import Task, serial_of
-from coord.core.tasks.states import SUSPENDED
 
 _EXAMINED: Final = 500  # requests, for one page
 _PAGE_ITEMS: Final = 150  # of the largest size, these fit into one response
@@ -27,16 +27,8 @@ def why_closed(ctx: Context, task: Task, request: Request) -> str:
         return "timed_out"
     if task.finished:
         return "finished"
-    return "withdrawn" if request.terms.withdrawn or _waits_elsewhere(ctx, task, request) else ""
-
-
-def _waits_elsewhere(ctx: Context, task: Task, request: Request) -> bool:
-    """Return whether a later run of the handler has taken a path without the request. A full list
-    of signals may have been truncated, so it proves nothing."""
-    if task.state is not SUSPENDED or task.parked or task.wait is None:
-        return False
-    names = task.wait.names
-    return len(names) < ctx.limits.max_waited_signals and request.entry.signal not in names
+    is_withdrawn = request.terms.withdrawn or waits_elsewhere(ctx, task, request.entry.signal)
+    return "withdrawn" if is_withdrawn else ""
 
 
 def obstacle(caller: Caller | None, task: Task, request: Request) -> str:

@@ -217,6 +217,13 @@ def _check_derived(tables: FlowTables) -> None:
         workflow = tables.workflows[serial]
         index.add(workflow, tables.stored(workflow).definition.name)
     invariant(tables.attributes.entries() == index.entries(), "index of workflows", len(names))
+    asking = {
+        (serial, place)
+        for serial, place in tables.nodes
+        if (one := tables.workflows[serial]).state in GOES_ON and tables.is_asking(one, place)
+    }
+    counted = tables.questions.pending(0)
+    invariant(counted == asking, "index of pending decisions", (counted, asking))
     halted = {
         one.serial
         for one in tables.workflows.values()

@@ -49,6 +49,7 @@ from coord.node.rpc.intake import UNREAD_BYTES, WIRE_SLACK_BYTES
 from coord.node.rpc.methods import method_table
 from coord.node.rpc.own_commands import RENEW, OwnCommands
 from coord.node.rpc.services.activity import ActivityService
+from coord.node.rpc.services.attention import AttentionService
 from coord.node.rpc.services.auth import AuthService
 from coord.node.rpc.services.backups import BackupService
 from coord.node.rpc.services.blobs import BlobService
@@ -127,6 +128,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     TaskTypeService,
     ScheduleService,
     ActivityService,
+    AttentionService,
     KeyHistoryService,
     HistoryService,
     BlobService,

@@ -156,6 +156,7 @@ FAULTS = [
     ("alarms", WARNING, "BACKUP_FORKED", evidence({"alarms": ("BACKUP_FORKED",)})),
     ("alarms", WARNING, "BACKUP_MOVED", evidence({"alarms": ("BACKUP_MOVED",)})),
     ("runs", WARNING, "queue 'q' has 1 dead task", evidence(queues=[queue(dead=1)])),
+    ("runs", WARNING, "2 mailboxes are held", evidence(held=2)),
     (
         "runs",
         WARNING,

@@ -61,7 +61,9 @@ class Bank:
         checked_state(self.cluster)
 
     async def blocked(self) -> str:
-        return (await self.mailboxes.list())[0].blocked
+        (mailbox,) = await self.mailboxes.list()
+        assert await self.mailboxes.list(held=True) == ([mailbox] if mailbox.blocked else [])
+        return mailbox.blocked
 
 
 @pytest.fixture

@@ -156,6 +156,7 @@ class Hooks:
         workflow = self._tables.workflows.edit(serial)
         node = self._tables.nodes.edit((serial, place))
         node.asks -= 1
+        self._tables.index_question(workflow, place)
         node.live += 1
         detail = task.task_id
         note(ctx, self._tables, workflow, EventKind.RETRIED, place, user_of(ctx), detail=detail)

@@ -79,6 +79,7 @@ def task_ended(ctx: Context, tables: FlowTables, task: Task, by: By) -> None:
         _fail_if_input_was_deleted(ctx, tables, workflow, node, task)
     if _asks(workflow, node, task):
         node.asks += 1
+        tables.index_question(workflow, place)
         node.task = task.serial
         note(ctx, tables, workflow, EventKind.ASKS, place, by.actor, by.token, task.task_id)
     elif spec.map is None:
@@ -225,6 +226,7 @@ def decide(
 ) -> None:
     """Settle how an open node ends as soon as its tasks have ended, and cancel these."""
     node.goal, node.why, node.asks = int(goal), why, 0
+    tables.index_question(workflow, place)
     if node.live:
         tables.jobs.append(Job(JobKind.STOP_ITEMS, workflow.serial, place))
 

@@ -80,6 +80,7 @@ def _stop_node(
     if not node.goal:
         node.goal, node.why = int(NodeState.CANCELLED), _STOPPED
     node.asks = 0
+    tables.index_question(workflow, place)
     if node.live:
         tables.jobs.append(Job(JobKind.STOP_ITEMS, workflow.serial, place))
     elif node.tasks is not None:

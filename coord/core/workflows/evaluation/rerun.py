@@ -162,6 +162,7 @@ def _reset(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -> 
     graph, node = tables.graph(workflow), tables.nodes.edit((workflow.serial, place))
     if has_begun(node):
         node.state = NodeState.OPEN
+        tables.index_question(workflow, place)
         workflow.open += 1
         if _round_never_began(node):
             node.iteration, node.tail = node.iteration - 1, node.tail_before
@@ -231,6 +232,7 @@ def _continue_nodes(tables: FlowTables, workflow: Workflow) -> None:
             kind = JobKind.REPEAT
         elif task is None or task.state is not COMPLETED:
             tables.nodes.edit((workflow.serial, place)).asks = 1
+            tables.index_question(workflow, place)
             kind = JobKind.REDRIVE_ITEMS
         else:
             kind = JobKind.CLOSE
@@ -301,6 +303,7 @@ def _redo_unit(
             return
     elif (task := kept_task(tables, serial)) is not None:
         node.asks += 1
+        tables.index_question(workflow, place)
         put_back(ctx, tables, task)
         return
     count_unit(ctx, tables, workflow, place, node, unit, "purged")

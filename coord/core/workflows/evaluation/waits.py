@@ -162,6 +162,7 @@ def begin_approval(
 ) -> None:
     """Make the request of an approval that has just opened. After a retry, this is a new request:
     an upgrade may have changed what it asks, so the decisions on the last one no longer count."""
+    tables.index_question(workflow, place)
     if ctx.level >= REQUEST_IDS_LEVEL:
         if node.request_id and not is_spared(ctx, tables.tasks, workflow.serial):
             node.is_repeated, node.decisions = True, ()

@@ -63,6 +63,8 @@ def _enter_nodes(ctx: Context, tables: FlowTables) -> None:
         spec = tables.graph(workflow).nodes[place]
         if spec.map is not None and node.state is not NodeState.BLOCKED:
             node.tasks = [0] * -(-node.next // (spec.map.batch or 1))
+        if node.state is NodeState.OPEN:
+            tables.index_question(workflow, place)
         if node.due_ms:
             ctx.timers.arm(NODE_TIMER, (serial, place), node.due_ms)
         if isinstance(spec.does, Wait) and spec.does.signals and node.state is NodeState.OPEN:

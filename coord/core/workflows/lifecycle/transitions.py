@@ -85,6 +85,8 @@ def end_node(
     if graph.nodes[place].map is not None and node.tasks is None:
         node.tasks = []  # as in a restored state
     node.state, node.why, node.asks = state, why, 0
+    if workflow.serial in tables.questions.of_run:
+        tables.index_question(workflow, place)
     if node.due_ms:
         wait_until(ctx, workflow, place, node, 0)
     if workflow.mailbox is not None:

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from coord.core.base.lines import Lines
 from coord.core.base.names import Name
+from coord.core.base.questions import Question, Questions
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import Table
@@ -22,9 +23,10 @@ from coord.core.locks.state import LockTables
 from coord.core.state import State
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.definitions.graph import NO_NODE, Graph, compiled
-from coord.core.workflows.definitions.model import values_in_node
+from coord.core.workflows.definitions.model import Approval, values_in_node
 from coord.core.workflows.state.budget_sweep import BudgetSweepTables
 from coord.core.workflows.state.records import (
+    GOES_ON,
     TERMINAL,
     Added,
     Event,
@@ -33,6 +35,7 @@ from coord.core.workflows.state.records import (
     Job,
     Lists,
     NodeKey,
+    NodeState,
     Parts,
     Results,
     Signal,
@@ -99,6 +102,7 @@ class FlowTables:
         "locks",
         "nodes",
         "outcomes",
+        "questions",
         "signals",
         "size",
         "tally",
@@ -157,6 +161,7 @@ class FlowTables:
         self.by_name: ShardedDict[Name, int] = ShardedDict()  # the serials of workflows
         self.attributes = AttributeIndex()
         self.tally = Tally()
+        self.questions = Questions()  # see `index_question`
         self.live_definitions = 0  # that are not deleted
         self.versions: dict[Name, list[str]] = {}  # digests by name of the definition, newest last
         self.halted: set[int] = set()  # workflows whose ready tasks nobody gets
@@ -209,6 +214,25 @@ class FlowTables:
         if state in TERMINAL and workflow.state not in TERMINAL:
             self.tally.count_ending((workflow.name[0], definition), int(state))
         self.attributes.enter_state(workflow, definition, state)
+        if workflow.serial in self.questions.of_run:
+            for place in list(self.questions.of_run[workflow.serial]):
+                self.index_question(workflow, place)
+
+    def is_asking(self, workflow: Workflow, place: int) -> bool:
+        """Return whether a node is an open approval, or asks what to do about a dead task."""
+        node = self.nodes[workflow.serial, place]
+        return node.state is NodeState.OPEN and (
+            node.asks > 0 or isinstance(self.graph(workflow).nodes[place].does, Approval)
+        )
+
+    def index_question(self, workflow: Workflow, place: int) -> None:
+        """Update `questions` after a change that may have affected `is_asking`."""
+        if self.is_asking(workflow, place):
+            question = Question((workflow.name[0], self.stored(workflow).definition.name))
+            is_pending = workflow.state in GOES_ON
+            self.questions.put(workflow.serial, place, question, is_pending=is_pending)
+        else:
+            self.questions.discard(workflow.serial, place)
 
     def node_for_edit(self, workflow: Workflow, place: int) -> FlowNode:
         """Return a node of a workflow; makes its row if it has none."""

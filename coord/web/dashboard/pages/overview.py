@@ -1,12 +1,13 @@
-"""The overview: the cluster's health, and its work over time."""
+"""The overview: the cluster's health, what needs a person, and the work over time."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from coord.client import ActivityPoint, ClusterStatus, MemberStatus, QueueInfo, TaskState
+from coord.client import ActivityPoint, ClusterStatus, MemberStatus, QueueInfo, WorkflowState
+from coord.client.diagnosis.attention import count_attention
 from coord.client.tasks.listing import summarize_queues
 from coord.web.dashboard.charts import Series, chart, short
 from coord.web.dashboard.reading import optional
@@ -18,7 +19,6 @@ section = Section()
 _WINDOWS: Final = {"5m": 300_000, "15m": 900_000, "1h": 3_600_000}
 _RECENT_MS: Final = 60_000
 _SHOWN_QUEUES: Final = 5
-_SEARCHED_TASKS: Final = 2_000
 _CERTIFICATE_WARNING_MS: Final = 14 * 86_400_000
 _ALARMS: Final = {
     "DISK_FULL": "its disk is full. Free some space",
@@ -45,6 +45,49 @@ class Alarm(NamedTuple):
     tone: str = "bad"
 
 
+class _Concern(NamedTuple):
+    """A kind of work that waits for a person, and the page and query that list it."""
+
+    label: str
+    note: str
+    page: str
+    query: Mapping[str, str]
+    tone: str = "bad"
+    shows_zero: bool = True
+
+
+class _Count(NamedTuple):
+    label: str
+    value: int
+    note: str
+    tone: str
+    url: str
+
+
+_CONCERNS: Final = {
+    "pending_decisions": _Concern(
+        "Pending decisions", "waiting for an answer", "approvals", {"show": "all"}, "wait"
+    ),
+    "parked_tasks": _Concern("Parked tasks", "need a fix or a decision", "parked", {}),
+    "dead_tasks": _Concern(
+        "Dead tasks", "run again only if retried", "runs", {"kind": "tasks", "state": "dead"}
+    ),
+    "failed_workflows": _Concern(
+        "Failed workflows", "stopped by an error", "runs", {"kind": "workflows", "state": "failed"}
+    ),
+    "timed_out_workflows": _Concern(
+        "Timed-out workflows",
+        "missed their deadline",
+        "runs",
+        {"kind": "workflows", "state": str(WorkflowState.TIMED_OUT)},
+        shows_zero=False,
+    ),
+    "held_mailboxes": _Concern(
+        "Held mailboxes", "deliver no messages", "mailboxes", {"show": "held"}
+    ),
+}
+
+
 @section.page("overview", title="Overview", refresh_ms=3_000)
 async def overview(visit: Visit) -> dict[str, object]:
     client = visit.client
@@ -58,17 +101,20 @@ async def overview(visit: Visit) -> dict[str, object]:
         "window_ms": _WINDOWS[window],
         "windows": [(one, visit.url("overview", window=one), one == window) for one in _WINDOWS],
         "work": None,
-        "has_parked": False,
+        "attention": [],
         "activity": None,
     }
     if status is not None and not status.leader:  # the other reads would wait for one
         return context
-    queues, points = await asyncio.gather(
-        optional(summarize_queues(client)), optional(client.queues.activity(_WINDOWS[window]))
+    queues, points, counts = await asyncio.gather(
+        optional(summarize_queues(client)),
+        optional(client.queues.activity(_WINDOWS[window])),
+        count_attention(client),
     )
     if queues is not None:
         context["work"] = _work(queues)
-        context["has_parked"] = await _has_parked(visit, sum(one.ready for one in queues))
+        counts["dead_tasks"] = sum(one.dead for one in queues)
+    context["attention"] = _attention(visit, counts)
     if points:
         context["activity"] = _activity(points, _WINDOWS[window])
     return context
@@ -115,15 +161,13 @@ def _lag(status: ClusterStatus, node: MemberStatus) -> int:
     return max(0, max(one.commit_index for one in status.members) - node.applied_index)
 
 
-async def _has_parked(visit: Visit, ready: int) -> bool:
-    """Look for a parked task. A large backlog is only sampled, because the page refreshes often."""
-    if not ready:
-        return False
-    search_all = ready <= _SEARCHED_TASKS
-    page = await optional(
-        visit.client.tasks.search("", [TaskState.READY], parked=search_all, limit=20)
-    )
-    return page is not None and any(one.parked for one in page.tasks)
+def _attention(visit: Visit, counts: Mapping[str, int]) -> list[_Count]:
+    """Return the counts that the user may see, each with the page that lists what it counts."""
+    return [
+        _Count(one.label, counts[name], one.note, one.tone, visit.url(one.page, **one.query))
+        for name, one in _CONCERNS.items()
+        if name in counts and (counts[name] or one.shows_zero)
+    ]
 
 
 def _work(queues: Sequence[QueueInfo]) -> dict[str, object]:
@@ -133,7 +177,6 @@ def _work(queues: Sequence[QueueInfo]) -> dict[str, object]:
         "ready": sum(one.ready for one in queues),
         "running": sum(one.claimed for one in queues),
         "waiting": sum(one.scheduled + one.suspended for one in queues),
-        "dead": sum(one.dead for one in queues),
         "oldest_ms": max((one.oldest_ready_ms for one in queues), default=0),
         "busiest": busiest[:_SHOWN_QUEUES],
     }

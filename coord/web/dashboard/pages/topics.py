@@ -25,6 +25,11 @@ section = Section()
 
 _PREVIEW_BYTES: Final = 16 * 1024  # a list loads no larger values
 _OPENED_BYTES: Final = 1024 * 1024  # nor does the page of a message
+_TABS: Final = (
+    ("Topics", "topics", None),
+    ("Mailboxes", "mailboxes", None),
+    ("Held mailboxes", "mailboxes", "held"),
+)
 
 _Load = Callable[[int], Awaitable[TopicMessage | None]]
 
@@ -39,8 +44,10 @@ async def topics(visit: Visit) -> dict[str, object]:
 @section.page("mailboxes", title="Mailboxes", nav="topics")
 async def mailboxes(visit: Visit) -> dict[str, object]:
     prefix, after = visit.text("prefix"), visit.text("after")
-    found = await optional(visit.client.mailboxes.list(prefix, limit=PAGE_ROWS + 1, after=after))
-    return _listing(visit, "mailboxes", found) | {"topic_prefix": TOPIC_PREFIX}
+    held = visit.text("show") == "held"
+    listing = visit.client.mailboxes.list(prefix, held=held, limit=PAGE_ROWS + 1, after=after)
+    context = _listing(visit, "mailboxes", await optional(listing), "held" if held else None)
+    return context | {"topic_prefix": TOPIC_PREFIX, "held": held}
 
 
 @section.page("topic", title="Topic", nav="topics")
@@ -169,19 +176,23 @@ def _chosen(visit: Visit) -> tuple[str, str, list[int] | None]:
 
 
 def _listing(
-    visit: Visit, page: str, found: Sequence[TopicInfo | MailboxInfo] | None
+    visit: Visit,
+    page: str,
+    found: Sequence[TopicInfo | MailboxInfo] | None,
+    show: str | None = None,
 ) -> dict[str, object]:
     prefix, rows = visit.text("prefix"), (found or ())[:PAGE_ROWS]
     more = len(found or ()) > PAGE_ROWS
     return {
         "tabs": [
-            (one.capitalize(), visit.url(one), one == page) for one in ("topics", "mailboxes")
+            (label, visit.url(one, show=only), (one, only) == (page, show))
+            for label, one, only in _TABS
         ],
         "rows": rows,
         "prefix": prefix,
         "denied": found is None,
-        "next_url": visit.url(page, prefix=prefix, after=rows[-1].name) if more else "",
-        "first_url": visit.url(page, prefix=prefix) if visit.text("after") else "",
+        "next_url": visit.url(page, show=show, prefix=prefix, after=rows[-1].name) if more else "",
+        "first_url": visit.url(page, show=show, prefix=prefix) if visit.text("after") else "",
     }
 
 

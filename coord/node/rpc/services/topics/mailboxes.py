@@ -121,7 +121,9 @@ class MailboxService:
         state = await backend.read(call, answer_bytes=MAX_PAGE_BYTES)
         namespace, prefix = call.namespace, TOPIC_PREFIX + request.prefix
         page = await page_of(
-            lambda count, after: topic_step(self._tables.topics, namespace, prefix, count, after),
+            lambda count, after: topic_step(
+                self._tables.topics, namespace, prefix, count, after, held=request.held
+            ),
             lambda topic: self._info(namespace, topic),
             page_limit(state.limits, request.limit),
             request.after_name and TOPIC_PREFIX + request.after_name,

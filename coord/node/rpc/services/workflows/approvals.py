@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
-from coord.core.base.access import ALL_NAMES, SOME_NAME, Span, Thing, Verb, only
+from coord.core.base.access import SOME_NAME, Span, Thing, Verb, only
 from coord.core.base.context import Caller
 from coord.core.base.refusal import Rejected
 from coord.core.explain.workflow import Cursor, Pending, pending_step
@@ -23,14 +23,14 @@ _Found = tuple[Cursor, Pending, str, bytes]  # with why the caller cannot decide
 
 
 def listed_definitions(state: State, namespace: str, call: Call) -> Iterable[Span]:
-    """Return the definitions that a listing reads. One of decidable nodes omits those that the
+    """Return the definitions that a listing reads. One without a filter omits those that the
     caller may not read."""
     request = call.parse(pb.ListApprovalsRequest)
     if request.workflow_id:
         return (span_of_workflow(state, namespace, request.workflow_id),)
     if request.name:
         return (only(request.name),)
-    return (SOME_NAME if request.decidable else ALL_NAMES,)
+    return (SOME_NAME,)
 
 
 async def pending_page(
