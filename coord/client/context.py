@@ -11,6 +11,7 @@ from coord.client.tasks.cleanup import TaskCleanup
 from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import ClientClosedError
 from coord.client.transport.forks import check_same_process
+from coord.client.transport.ignored_filters import CONFIRMED_FIELDS, check_filtered
 from coord.client.transport.long_polls import LongPolls
 from coord.client.transport.retry import Caller, Deadline
 from coord.client.transport.shared_waits import SharedWaits
@@ -81,8 +82,12 @@ class ClientContext:
     ) -> Rep:
         """Make one call of a read that may take several."""
         if stale is None:
-            return await self.caller.call(method, request, deadline, reads=True, wait_ms=wait_ms)
-        return await self.caller.call_nearest(method, request, deadline, stale)
+            reply = await self.caller.call(method, request, deadline, reads=True, wait_ms=wait_ms)
+        else:
+            reply = await self.caller.call_nearest(method, request, deadline, stale)
+        if method.path in CONFIRMED_FIELDS:
+            check_filtered(method.path, request, reply)
+        return reply
 
     async def write(
         self,

@@ -650,7 +650,14 @@ class WaitTasksResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., all_done: _Optional[bool] = ..., unknown_task_ids: _Optional[_Iterable[str]] = ..., shared: _Optional[bool] = ..., unshared_task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
-    __slots__ = ("queue", "states", "limit", "after_task_id", "omit_payload", "accept_pointers", "search", "with_claim", "roots")
+    __slots__ = ("queue", "states", "limit", "after_task_id", "omit_payload", "accept_pointers", "search", "with_claim", "roots", "type", "labels", "error", "since_unix_ms", "until_unix_ms", "ids")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     STATES_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -660,6 +667,12 @@ class ListTasksRequest(_message.Message):
     SEARCH_FIELD_NUMBER: _ClassVar[int]
     WITH_CLAIM_FIELD_NUMBER: _ClassVar[int]
     ROOTS_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    IDS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     states: _containers.RepeatedScalarFieldContainer[TaskState]
     limit: int
@@ -669,7 +682,13 @@ class ListTasksRequest(_message.Message):
     search: TaskSearch
     with_claim: bool
     roots: bool
-    def __init__(self, queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[TaskState, str]]] = ..., limit: _Optional[int] = ..., after_task_id: _Optional[str] = ..., omit_payload: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ..., search: _Optional[_Union[TaskSearch, _Mapping]] = ..., with_claim: _Optional[bool] = ..., roots: _Optional[bool] = ...) -> None: ...
+    type: str
+    labels: _containers.ScalarMap[str, str]
+    error: str
+    since_unix_ms: int
+    until_unix_ms: int
+    ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[TaskState, str]]] = ..., limit: _Optional[int] = ..., after_task_id: _Optional[str] = ..., omit_payload: _Optional[bool] = ..., accept_pointers: _Optional[bool] = ..., search: _Optional[_Union[TaskSearch, _Mapping]] = ..., with_claim: _Optional[bool] = ..., roots: _Optional[bool] = ..., type: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TaskSearch(_message.Message):
     __slots__ = ("type", "labels", "error", "since_unix_ms", "parked", "tried", "release", "cleanups_waited_ms", "summarize")
@@ -701,18 +720,20 @@ class TaskSearch(_message.Message):
     def __init__(self, type: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., parked: _Optional[bool] = ..., tried: _Optional[bool] = ..., release: _Optional[str] = ..., cleanups_waited_ms: _Optional[int] = ..., summarize: _Optional[bool] = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
-    __slots__ = ("header", "tasks", "more", "next_task_id", "roots")
+    __slots__ = ("header", "tasks", "more", "next_task_id", "roots", "filtered")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     NEXT_TASK_ID_FIELD_NUMBER: _ClassVar[int]
     ROOTS_FIELD_NUMBER: _ClassVar[int]
+    FILTERED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     tasks: _containers.RepeatedCompositeFieldContainer[TaskInfo]
     more: bool
     next_task_id: str
     roots: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., more: _Optional[bool] = ..., next_task_id: _Optional[str] = ..., roots: _Optional[bool] = ...) -> None: ...
+    filtered: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., more: _Optional[bool] = ..., next_task_id: _Optional[str] = ..., roots: _Optional[bool] = ..., filtered: _Optional[bool] = ...) -> None: ...
 
 class CancelTaskRequest(_message.Message):
     __slots__ = ("header", "task_id", "reason", "follow_replaced")

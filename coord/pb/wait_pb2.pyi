@@ -1,5 +1,7 @@
 from coord.pb import common_pb2 as _common_pb2
 from coord.pb import journal_pb2 as _journal_pb2
+from coord.pb import task_pb2 as _task_pb2
+from coord.pb import task_spec_pb2 as _task_spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -139,20 +141,41 @@ class DecideApprovalResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., request_id: _Optional[int] = ...) -> None: ...
 
 class ListTaskApprovalsRequest(_message.Message):
-    __slots__ = ("task_id", "type", "decidable", "limit", "next_revision", "next_entry")
+    __slots__ = ("task_id", "type", "decidable", "limit", "next_revision", "next_entry", "queue", "states", "labels", "error", "since_unix_ms", "until_unix_ms", "ids")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
     DECIDABLE_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     NEXT_REVISION_FIELD_NUMBER: _ClassVar[int]
     NEXT_ENTRY_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    STATES_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    IDS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     type: str
     decidable: bool
     limit: int
     next_revision: int
     next_entry: int
-    def __init__(self, task_id: _Optional[str] = ..., type: _Optional[str] = ..., decidable: _Optional[bool] = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_entry: _Optional[int] = ...) -> None: ...
+    queue: str
+    states: _containers.RepeatedScalarFieldContainer[_task_pb2.TaskState]
+    labels: _containers.ScalarMap[str, str]
+    error: str
+    since_unix_ms: int
+    until_unix_ms: int
+    ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task_id: _Optional[str] = ..., type: _Optional[str] = ..., decidable: _Optional[bool] = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_entry: _Optional[int] = ..., queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[_task_pb2.TaskState, str]]] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TaskApproval(_message.Message):
     __slots__ = ("task_id", "queue", "type", "name", "request_id", "entry", "summary", "since_unix_ms", "due_unix_ms", "roles", "cannot_decide")
@@ -181,13 +204,15 @@ class TaskApproval(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., name: _Optional[str] = ..., request_id: _Optional[int] = ..., entry: _Optional[int] = ..., summary: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., due_unix_ms: _Optional[int] = ..., roles: _Optional[_Iterable[str]] = ..., cannot_decide: _Optional[str] = ...) -> None: ...
 
 class ListTaskApprovalsResponse(_message.Message):
-    __slots__ = ("header", "pending", "next_revision", "next_entry")
+    __slots__ = ("header", "pending", "next_revision", "next_entry", "filtered")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     PENDING_FIELD_NUMBER: _ClassVar[int]
     NEXT_REVISION_FIELD_NUMBER: _ClassVar[int]
     NEXT_ENTRY_FIELD_NUMBER: _ClassVar[int]
+    FILTERED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     pending: _containers.RepeatedCompositeFieldContainer[TaskApproval]
     next_revision: int
     next_entry: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., pending: _Optional[_Iterable[_Union[TaskApproval, _Mapping]]] = ..., next_revision: _Optional[int] = ..., next_entry: _Optional[int] = ...) -> None: ...
+    filtered: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., pending: _Optional[_Iterable[_Union[TaskApproval, _Mapping]]] = ..., next_revision: _Optional[int] = ..., next_entry: _Optional[int] = ..., filtered: _Optional[bool] = ...) -> None: ...

@@ -784,7 +784,7 @@ class FactRange(_message.Message):
     def __init__(self, low: _Optional[_Union[FactValue, _Mapping]] = ..., high: _Optional[_Union[FactValue, _Mapping]] = ...) -> None: ...
 
 class ListWorkflowsRequest(_message.Message):
-    __slots__ = ("name", "state", "attributes", "limit", "before_revision", "ranges")
+    __slots__ = ("name", "state", "attributes", "limit", "before_revision", "ranges", "states", "error", "since_unix_ms", "until_unix_ms", "ids")
     class AttributesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -805,23 +805,35 @@ class ListWorkflowsRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
     RANGES_FIELD_NUMBER: _ClassVar[int]
+    STATES_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    IDS_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: WorkflowState
     attributes: _containers.MessageMap[str, FactValue]
     limit: int
     before_revision: int
     ranges: _containers.MessageMap[str, FactRange]
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ..., ranges: _Optional[_Mapping[str, FactRange]] = ...) -> None: ...
+    states: _containers.RepeatedScalarFieldContainer[WorkflowState]
+    error: str
+    since_unix_ms: int
+    until_unix_ms: int
+    ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ..., ranges: _Optional[_Mapping[str, FactRange]] = ..., states: _Optional[_Iterable[_Union[WorkflowState, str]]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListWorkflowsResponse(_message.Message):
-    __slots__ = ("header", "workflows", "more")
+    __slots__ = ("header", "workflows", "more", "filtered")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     WORKFLOWS_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
+    FILTERED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     workflows: _containers.RepeatedCompositeFieldContainer[WorkflowInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflows: _Optional[_Iterable[_Union[WorkflowInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    filtered: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflows: _Optional[_Iterable[_Union[WorkflowInfo, _Mapping]]] = ..., more: _Optional[bool] = ..., filtered: _Optional[bool] = ...) -> None: ...
 
 class NodeResultsRequest(_message.Message):
     __slots__ = ("id", "node", "first", "limit", "task_id", "fencing_token", "accept_pointers")

@@ -364,7 +364,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
 FOLDER_ORDER = {
     "coord.core": (
         *("erasure", "events", "idle_queues"),
-        *("explain", "conversion", "extensions", "bulk", "deployments", "attachments"),
+        *("explain", "conversion", "extensions", "bulk", "search", "deployments", "attachments"),
         *("costs", "mailboxes", "schedules", "run_locks", "boards", "children", "cache"),
         *("workflows", "topics", "waits", "journal", "history", "auth", "tasks"),
         *("blobs", "scheduling", "locks", "kv", "sessions", "backups", "cluster", "base"),

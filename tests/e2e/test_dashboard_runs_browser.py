@@ -97,9 +97,10 @@ async def test_the_actions_of_tasks_and_workflows(monkeypatch: pytest.MonkeyPatc
         for action, state in (("Cancel", TaskState.CANCELLED), ("Retry", TaskState.READY)):
             await tab.open(f"{url}/runs")
             await page.get_by_label("Queue", exact=True).fill("mail")
-            await tab.press("Filter")
-            await page.wait_for_url("**/runs?kind=tasks&queue=mail")
-            await page.get_by_role("link", name=f"{action} matching…").click()
+            if action == "Retry":  # the other filter is only typed
+                await page.keyboard.press("Enter")
+                await page.wait_for_url("**/runs?kind=tasks&queue=mail")
+            await page.get_by_role("button", name=f"{action} matching…").click()
             await tab.sees(f"14 tasks to {action.lower()}")
             await tab.check_accessibility()
             await act(tab, f"{action} 14 tasks", "14 of 14 tasks")

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from html.parser import HTMLParser
 from typing import Any
+from urllib.parse import urlencode
 
 import httpx
 
@@ -86,7 +87,20 @@ class Page(Element):
             assert one.tag not in {"script", "style"} or not one.children, one
 
     def link(self, text: str) -> str:
+        """The URL that a link opens, or a button that submits the filter to another page."""
+        for form in self.all("form.filters"):
+            for button in form.all("button"):
+                if button.text == text:
+                    return f"{button.attrs['formaction']}?{urlencode(_submitted(form, button))}"
         return next(str(one.attrs["href"]) for one in self.all("a") if one.text == text)
+
+
+def _submitted(form: Element, button: Element) -> dict[str | None, str | None]:
+    fields = {one.attrs.get("name"): one.attrs.get("value") for one in (*form.all("input"), button)}
+    for select in form.all("select"):
+        chosen = [one.attrs["value"] for one in select.all("option") if "selected" in one.attrs]
+        fields[select.attrs["name"]] = chosen[0] if chosen else None
+    return {name: value for name, value in fields.items() if name and value}
 
 
 class Dashboard:

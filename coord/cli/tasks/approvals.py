@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from coord.cli import filters
 from coord.cli.amounts import AMOUNT
 from coord.cli.output import Column, Output, bytes_cell, bytes_json, note
 from coord.cli.remote import Remote
@@ -56,7 +57,13 @@ async def approvals(
             metavar="[TASK]", help="Show this task's requests in full.", show_default="all tasks"
         ),
     ] = "",
-    kind: Annotated[str, typer.Option("--type", metavar="TYPE", help="Filter by task type.")] = "",
+    queue: filters.Queue = None,
+    state: filters.TaskStates = None,
+    kind: filters.Type = None,
+    label: filters.Labels = None,
+    error: filters.Error = None,
+    since: filters.Since = None,
+    until: filters.Until = None,
     limit: Annotated[
         int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
     ] = 100,
@@ -66,11 +73,13 @@ async def approvals(
 ) -> None:
     """List the approvals that tasks are waiting for, or show the content of one task's.
 
-    `coord workflow approvals` lists them together with those of workflows."""
+    `coord workflow approvals` lists them together with those of workflows. The filters select
+    tasks, so `--since` and `--until` refer to their submission."""
+    where = filters.task_filter(queue, state, kind, label, error, since, until)
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         found = await client.tasks.approvals(
-            task_id, type=kind, decidable=mine, limit=limit + 1, stale=allowed
+            task_id, where=where, decidable=mine, limit=limit + 1, stale=allowed
         )
         found = cli.cut(found, limit)
         contents = {one: await client.tasks.approval_content(one) for one in found if task_id}

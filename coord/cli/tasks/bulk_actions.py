@@ -7,20 +7,31 @@ import inspect
 import signal
 import sys
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import asdict, replace
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import typer
 
-from coord.cli.amounts import AMOUNT, bound_ms
+from coord.cli.amounts import AMOUNT
 from coord.cli.deletions import Deletion, deleting
 from coord.cli.exits import USAGE, CommandError, explain
-from coord.cli.output import note, pairs
+from coord.cli.filters import (
+    Error,
+    Labels,
+    Name,
+    Queue,
+    Since,
+    States,
+    Type,
+    Until,
+    task_filter,
+    workflow_filter,
+)
+from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import reason_option
-from coord.cli.workflows.facts import search_argument
 from coord.cli.workflows.options import WhereOption
 from coord.client import (
     BulkAction,
@@ -28,9 +39,7 @@ from coord.client import (
     BulkProgress,
     CoordError,
     TaskFilter,
-    TaskState,
     WorkflowFilter,
-    WorkflowState,
 )
 from coord.client.diagnosis.latest import check_latest, parked_matches, retry_latest_batches
 from coord.client.diagnosis.locks import bulk_retry_notice
@@ -42,8 +51,6 @@ from coord.common.textfiles import read_lines, standard_input
 
 task_app = group("bulk", "Cancel, retry, delete or prioritize all tasks that match a filter.")
 workflow_app = group("bulk", "Cancel, retry or delete all workflows that match a filter.")
-
-_State = TypeVar("_State", TaskState, WorkflowState)
 
 _PARKED: Final = "parked"
 _SAMPLE: Final = 10
@@ -73,25 +80,7 @@ _DETAILS: Final = (
 )
 
 
-def _text(flag: str, metavar: str, summary: str) -> Any:
-    return typer.Option(flag, metavar=metavar, help=summary, show_default=False)
-
-
-Queue = Annotated[
-    str | None, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")
-]
 AllQueues = Annotated[bool, typer.Option("--all", help="Include every queue.")]
-Type = Annotated[str | None, _text("--type", "TYPE", "Filter by task type.")]
-Labels = Annotated[list[str] | None, _text("--label", "KEY=VALUE", "Filter by label; repeatable.")]
-States = Annotated[list[str] | None, _text("--state", "STATE", "Filter by state; repeatable.")]
-Error = Annotated[
-    str | None, _text("--error", "TEXT", "Filter by part of the error, ignoring case.")
-]
-Since = Annotated[
-    str | None,
-    _text("--since", "TIME", "Created at or after this time: 2h (ago) or 2026-01-31T18:00Z."),
-]
-Until = Annotated[str | None, _text("--until", "TIME", "Created before this time.")]
 Reason = Annotated[
     str, reason_option("Reason to record with a cancellation or a workflow's retry.", 1_024)
 ]
@@ -116,34 +105,6 @@ Revision = Annotated[
 ]
 
 
-def task_filter(
-    queue: Queue,
-    everywhere: bool,
-    state: States,
-    kind: Type,
-    label: Labels,
-    error: Error,
-    since: Since,
-    until: Until,
-) -> TaskFilter:
-    """Return the filter that a command's options describe."""
-    return TaskFilter(
-        queue=_scope(queue, everywhere, "--queue"),
-        states=_states(state or (), TaskState),
-        type=kind or "",
-        labels=pairs(label or (), "--label"),
-        error=error or "",
-        since_unix_ms=bound_ms(since, "--since"),
-        until_unix_ms=bound_ms(until, "--until"),
-    )
-
-
-def check_period(where: TaskFilter | WorkflowFilter) -> None:
-    """Raise CommandError if the period of a filter is empty."""
-    if where.since_unix_ms >= where.until_unix_ms > 0:
-        raise CommandError("--since must be earlier than --until", USAGE)
-
-
 def _add_task_command(action: BulkAction) -> None:
     async def command(
         cli: Remote,
@@ -164,7 +125,8 @@ def _add_task_command(action: BulkAction) -> None:
         if action is BulkAction.RETRY and _PARKED in (state or ()) and not latest:
             raise CommandError("a retry changes a parked task only with --latest", USAGE)
         others = [one for one in state or () if not (latest and one == _PARKED)]
-        where = task_filter(queue, everywhere, others, kind, label, error, since, until)
+        check_scope(queue, everywhere, "--queue")
+        where = task_filter(queue, others, kind, label, error, since, until)
         await execute(
             cli,
             action,
@@ -187,7 +149,7 @@ def _add_task_command(action: BulkAction) -> None:
 def _add_workflow_command(action: BulkAction) -> None:
     async def command(
         cli: Remote,
-        name: Annotated[str | None, _text("--name", "NAME", "Filter by definition name.")] = None,
+        name: Name = None,
         everywhere: Annotated[
             bool, typer.Option("--all", help="Include every definition.")
         ] = False,
@@ -201,14 +163,8 @@ def _add_workflow_command(action: BulkAction) -> None:
         dry_run: DryRun = False,
         yes: Yes = False,
     ) -> None:
-        where = WorkflowFilter(
-            name=_scope(name, everywhere, "--name"),
-            states=_states(state or (), WorkflowState),
-            attributes=search_argument(conditions or (), "--where"),
-            error=error or "",
-            since_unix_ms=bound_ms(since, "--since"),
-            until_unix_ms=bound_ms(until, "--until"),
-        )
+        check_scope(name, everywhere, "--name")
+        where = workflow_filter(name, state, conditions, error, since, until)
         await execute(cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes)
 
     _register(workflow_app, action, command, _WORKFLOW_HELP[action])
@@ -219,18 +175,10 @@ def _register(app: typer.Typer, action: str, command: Callable[..., Any], summar
     remote(app, str(action))(command)
 
 
-def _scope(name: str | None, everywhere: bool, flag: str) -> str:
+def check_scope(name: str | None, everywhere: bool, flag: str) -> None:
+    """Raise CommandError unless an action either names its queue or definition, or has --all."""
     if (name is not None) == everywhere:
         raise CommandError(f"pass either {flag} or --all", USAGE)
-    return name or ""
-
-
-def _states(names: Iterable[str], kind: type[_State]) -> list[_State]:
-    known = {str(state): state for state in kind if state}
-    for name in names:
-        if name not in known:
-            raise CommandError(f"--state must be one of {', '.join(known)}, not {name!r}", USAGE)
-    return [known[name] for name in names]
 
 
 async def execute(
@@ -247,7 +195,6 @@ async def execute(
     with_parked: bool = False,
 ) -> None:
     """Count the matches, ask for confirmation, apply the action and report the result."""
-    check_period(where)
     async with cli.client() as client:
         with progress_bar("counting", None):
             plan = await client.bulk.count(action, where, revision=revision, priority=priority)

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from coord.cli import filters
 from coord.cli.remote import Remote, remote
 from coord.cli.tasks import bulk_actions as bulk
 from coord.client import BulkAction, TaskState
@@ -42,14 +43,14 @@ async def set_priority(
 async def set_priorities(
     cli: Remote,
     priority: Priority,
-    queue: bulk.Queue = None,
+    queue: filters.Queue = None,
     everywhere: bulk.AllQueues = False,
-    state: bulk.States = None,
-    kind: bulk.Type = None,
-    label: bulk.Labels = None,
-    error: bulk.Error = None,
-    since: bulk.Since = None,
-    until: bulk.Until = None,
+    state: filters.States = None,
+    kind: filters.Type = None,
+    label: filters.Labels = None,
+    error: filters.Error = None,
+    since: filters.Since = None,
+    until: filters.Until = None,
     revision: bulk.Revision = None,
     dry_run: bulk.DryRun = False,
     yes: bulk.Yes = False,
@@ -57,7 +58,8 @@ async def set_priorities(
     """Change the priority of the unfinished tasks that match.
 
     The command counts the matches and asks for confirmation."""
-    where = bulk.task_filter(queue, everywhere, state, kind, label, error, since, until)
+    bulk.check_scope(queue, everywhere, "--queue")
+    where = filters.task_filter(queue, state, kind, label, error, since, until)
     action = BulkAction.PRIORITIZE
     await bulk.execute(
         cli, action, where, revision or 0, "", dry_run=dry_run, yes=yes, priority=priority

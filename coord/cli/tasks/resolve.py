@@ -7,6 +7,7 @@ from typing import Annotated, Final
 
 import typer
 
+from coord.cli import filters
 from coord.cli.exits import USAGE, CommandError, explain
 from coord.cli.output import Column
 from coord.cli.remote import Remote
@@ -30,10 +31,19 @@ _ROW: Final = ("task", "queue", "type", "blocks", Column("reason", wraps=True))
 
 
 async def parked(
-    cli: Remote, queue: bulk.Queue = None, kind: bulk.Type = None, label: bulk.Labels = None
+    cli: Remote,
+    queue: filters.Queue = None,
+    state: filters.TaskStates = None,
+    kind: filters.Type = None,
+    label: filters.Labels = None,
+    error: filters.Error = None,
+    since: filters.Since = None,
+    until: filters.Until = None,
 ) -> None:
-    """List the tasks that the deployed code cannot continue, with the reasons."""
-    where = bulk.task_filter(queue, queue is None, None, kind, label, None, None, None)
+    """List the tasks that the deployed code cannot continue, with the reasons.
+
+    `--error` also searches the reasons."""
+    where = filters.task_filter(queue, state, kind, label, error, since, until)
     async with cli.client() as client:
         tasks = [one async for one in parked_tasks(client, where)][::-1]
     reasons = [one.parked if cli.out.is_json else reason_text(one) for one in tasks]
@@ -45,7 +55,9 @@ async def parked(
         names = ("task_id", "queue", "type", "blocks", "reason")
         cli.out.json({"tasks": [dict(zip(names, row, strict=True)) for row in rows]})
     else:
-        cli.out.table(_ROW, rows, "no parked tasks")
+        cli.out.table(
+            _ROW, rows, "no parked tasks" if where == TaskFilter() else "no matching parked tasks"
+        )
 
 
 async def resolve(
@@ -60,12 +72,12 @@ async def resolve(
         bool,
         typer.Option("--rerun", help="Repeat the steps and approvals from the change onward."),
     ] = False,
-    queue: bulk.Queue = None,
+    queue: filters.Queue = None,
     everywhere: bulk.AllQueues = False,
-    kind: bulk.Type = None,
-    label: bulk.Labels = None,
-    since: bulk.Since = None,
-    until: bulk.Until = None,
+    kind: filters.Type = None,
+    label: filters.Labels = None,
+    since: filters.Since = None,
+    until: filters.Until = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show the preview and change nothing.")
     ] = False,
@@ -86,10 +98,8 @@ async def resolve(
         raise CommandError("pass either task ids or filters, not both", USAGE)
     if not task_ids and not has_scope:
         raise CommandError("name the tasks, or pass --type, --queue or --all", USAGE)
-    where = bulk.task_filter(
-        queue, everywhere or queue is None, None, kind, label, None, since, until
-    )
-    bulk.check_period(where)
+    bulk.check_scope(queue, everywhere or queue is None, "--queue")
+    where = filters.task_filter(queue, None, kind, label, None, since, until)
     async with cli.client() as client:
         with progress_bar("reading journals", None):
             changes, excluded = await _preview(client, task_ids or (), where, rerun)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from typing import Annotated
 
 import typer
 
+from coord.cli import filters
 from coord.cli.amounts import AMOUNT
 from coord.cli.causes import find_cause
-from coord.cli.exits import USAGE, CommandError
+from coord.cli.exits import CommandError
 from coord.cli.history.views import FromHistory, pointing_to_history, show_run
 from coord.cli.holdings.claims import claim, complete, fail, release, renew
 from coord.cli.output import Lines, note
@@ -31,7 +31,6 @@ from coord.cli.tasks.task_types import types
 from coord.cli.tasks.views import (
     ROOT_ROW,
     ROW,
-    STATES,
     awaited_cells,
     awaited_json,
     explanation_facts,
@@ -59,7 +58,7 @@ from coord.client.diagnosis.notable import is_notable
 from coord.client.diagnosis.releases import with_libraries
 from coord.client.diagnosis.retries import find_retries, summary_with
 from coord.client.diagnosis.stalls import with_stall
-from coord.client.tasks.listing import awaited_by_roots, list_roots
+from coord.client.tasks.listing import awaited_by_roots
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 
@@ -68,7 +67,6 @@ app = group("task", "Tasks: submit, inspect, follow, wait for, cancel and retry.
 _COUNT_MS = 2_000
 
 TaskId = Annotated[str, typer.Argument(metavar="TASK", help="Task id, such as t17.")]
-Queue = Annotated[str, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")]
 
 
 remote(app, "submit")(submit)
@@ -156,11 +154,13 @@ async def _explained(client: Client, task: Task) -> TaskExplanation | None:
 @remote(app, "list")
 async def list_tasks(
     cli: Remote,
-    queue: Queue = "",
-    state: Annotated[
-        list[str] | None,
-        typer.Option(metavar="STATE", help=f"Filter by state; repeatable: {', '.join(STATES)}."),
-    ] = None,
+    queue: filters.Queue = None,
+    state: filters.TaskStates = None,
+    kind: filters.Type = None,
+    label: filters.Labels = None,
+    error: filters.Error = None,
+    since: filters.Since = None,
+    until: filters.Until = None,
     limit: Annotated[
         int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
     ] = 100,
@@ -178,17 +178,14 @@ async def list_tasks(
 ) -> None:
     """List tasks in order of submission.
 
-    For `--state` and JSON, a parked task is usually `ready`."""
-    for name in state or ():
-        if name not in STATES:
-            raise CommandError(f"--state must be one of {', '.join(STATES)}, not {name!r}", USAGE)
-    states = [TaskState[name.upper()] for name in state or ()]
+    For `--state` and JSON, a parked task is usually `ready`. To see which of a tenant's runs are
+    waiting, and for what: `--roots --state suspended --label tenant=acme`."""
+    where = filters.task_filter(queue, state, kind, label, error, since, until)
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
-        listing = partial(list_roots, client) if roots else client.tasks.list
-        tasks = await listing(
-            queue=queue,
-            states=states,
+        tasks = await client.tasks.list(
+            where=where,
+            roots=roots,
             limit=limit + 1,
             after=after,
             omit_large=not cli.out.is_json,
@@ -196,7 +193,7 @@ async def list_tasks(
         )
         before = tasks[limit].task_id if len(tasks) > limit else ""
         awaited = (
-            await awaited_by_roots(client, tasks[:limit], queue=queue, before=before, stale=allowed)
+            await awaited_by_roots(client, tasks[:limit], where=where, before=before, stale=allowed)
             if roots
             else None
         )
@@ -205,7 +202,8 @@ async def list_tasks(
         shown = [{**task_json(task), **awaited_json(task, awaited)} for task in tasks]
         cli.out.json({"tasks": shown, **cli.more_json, **age_json(allowed)})
     else:
-        nothing = "no matching tasks" if queue or states or after or roots else "no tasks"
+        is_filtered = where != TaskFilter() or after or roots
+        nothing = "no matching tasks" if is_filtered else "no tasks"
         rows = [(*task_row(task), *awaited_cells(task, awaited)) for task in tasks]
         cli.out.table(ROOT_ROW if roots else ROW, rows, nothing)
     show_age(allowed)

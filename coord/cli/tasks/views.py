@@ -20,8 +20,6 @@ from coord.common.causes import OF_REPLAY, remedy_for
 from coord.common.terminal.text import duration, gist
 from coord.pb.task_pb2 import Awaited
 
-STATES = ("scheduled", "ready", "claimed", "suspended", "completed", "dead", "cancelled")
-
 
 def state_name(state: TaskState) -> str:
     """Return a state as in every output: completed, dead, ..."""

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
+from coord.cli import filters
 from coord.cli.amounts import AMOUNT
 from coord.cli.causes import find_cause
 from coord.cli.exits import USAGE, CommandError
@@ -21,7 +22,7 @@ from coord.cli.tasks.wait import LONGEST_WAIT_MS
 from coord.cli.values import json_argument
 from coord.cli.workflows.control import COMMANDS
 from coord.cli.workflows.definitions import app as definitions
-from coord.cli.workflows.facts import facts_argument, search_argument
+from coord.cli.workflows.facts import facts_argument
 from coord.cli.workflows.files import definition_argument, validate
 from coord.cli.workflows.functions import any_definition, is_function
 from coord.cli.workflows.graph import graph
@@ -47,13 +48,11 @@ from coord.client import (
     PermissionDeniedError,
     TaskApproval,
     Workflow,
-    WorkflowState,
+    WorkflowFilter,
 )
 from coord.client.diagnosis.runs import read_run
 from coord.common.advice import command_line, in_quotes
 from coord.common.terminal.options import whole
-
-STATES = tuple(str(state) for state in WorkflowState if state)
 
 app = group("workflow", "Workflows: start, inspect, watch, approve and control.")
 
@@ -174,11 +173,12 @@ async def get(
 @remote(app, "list")
 async def list_workflows(
     cli: Remote,
-    name: Annotated[str, typer.Option(metavar="NAME", help="Filter by definition name.")] = "",
-    state: Annotated[
-        str, typer.Option(metavar="STATE", help=f"Filter by state: {', '.join(STATES)}.")
-    ] = "",
-    where: WhereOption = None,
+    name: filters.Name = None,
+    state: filters.WorkflowStates = None,
+    conditions: WhereOption = None,
+    error: filters.Error = None,
+    since: filters.Since = None,
+    until: filters.Until = None,
     limit: Annotated[
         int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
     ] = 100,
@@ -196,17 +196,11 @@ async def list_workflows(
     max_stale_ms: AtMost = None,
 ) -> None:
     """List workflows, newest first."""
-    if state and state not in STATES:
-        raise CommandError(f"--state must be one of {', '.join(STATES)}, not {state!r}", USAGE)
+    where = filters.workflow_filter(name, state, conditions, error, since, until)
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         found = await client.workflows.list(
-            name,
-            WorkflowState[state.upper()] if state else WorkflowState.UNKNOWN,
-            attributes=search_argument(where or (), "--where"),
-            limit=limit + 1,
-            before=before,
-            stale=allowed,
+            where=where, limit=limit + 1, before=before, stale=allowed
         )
     found = cli.cut(found, limit, lambda last: ("--before", last.create_revision))
     if cli.out.is_json:
@@ -218,7 +212,7 @@ async def list_workflows(
             }
         )
     else:
-        nothing = "no matching workflows" if name or state or where or before else "no workflows"
+        nothing = "no matching workflows" if where != WorkflowFilter() or before else "no workflows"
         cli.out.table(*workflow_table(found), nothing)
     show_age(allowed)
 

@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from coord.client.bulk.filters import own_fields, shared_fields
 from coord.client.bulk.types import (
     BulkAction,
     BulkFailure,
@@ -18,9 +19,6 @@ from coord.client.bulk.types import (
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.transport.channel import ClientMethod
-from coord.client.types import TaskState
-from coord.client.workflow_types import WorkflowState
-from coord.client.workflows.convert import search_messages
 from coord.common.released_messages import as_free_text
 from coord.pb import bulk_pb2 as pb
 from coord.pb import common_pb2
@@ -182,31 +180,16 @@ def _find_request(
 ) -> pb.BulkFindRequest:
     if not isinstance(where, TaskFilter | WorkflowFilter):
         raise TypeError(f"expected a TaskFilter or WorkflowFilter, not {type(where).__name__}")
-    if isinstance(where.ids, str):
-        raise TypeError("ids must be a list of IDs, not a single string")
-    kind = TaskState if isinstance(where, TaskFilter) else WorkflowState
-    # The two enumerations use the same numbers for different states.
-    if not all(isinstance(one, kind) for one in where.states):
-        raise TypeError(f"states must be a list of {kind.__name__} values, not {where.states!r}")
-    states: Any = [int(one) for one in where.states]
     request = pb.BulkFindRequest(
         action=f"BULK_ACTION_{action.name}",
-        error=where.error,
-        since_unix_ms=where.since_unix_ms,
-        until_unix_ms=where.until_unix_ms,
-        ids=() if where.ids is None else list(where.ids) or [""],  # nothing has the empty ID
         revision=revision,
         priority=priority,
+        **shared_fields(where),
     )
     if isinstance(where, TaskFilter):
-        request.tasks.CopyFrom(
-            pb.TaskFilter(queue=where.queue, states=states, type=where.type, labels=where.labels)
-        )
+        request.tasks.CopyFrom(pb.TaskFilter(**own_fields(where)))
         request.tasks.SetInParent()
     else:
-        equal, ranges = search_messages(where.attributes)
-        request.workflows.CopyFrom(
-            pb.WorkflowFilter(name=where.name, states=states, attributes=equal, ranges=ranges)
-        )
+        request.workflows.CopyFrom(pb.WorkflowFilter(**own_fields(where)))
         request.workflows.SetInParent()
     return request

@@ -113,7 +113,7 @@ async def parked_matches(client: Client, where: TaskFilter, revision: int = 0) -
     error. The cluster's own search for a retry finds only failed tasks."""
     return [
         one.task_id
-        async for one in parked_tasks(client, replace(where, states=()))
+        async for one in parked_tasks(client, replace(where, states=(), error="", ids=None))
         if may_take_fix(one)
         and where.error.casefold() in one.parked.casefold()
         and not one.create_revision > revision > 0

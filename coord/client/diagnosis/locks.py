@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from coord.client import CoordError, RunChange, Task, TaskFilter, TaskState
@@ -89,19 +90,11 @@ async def bulk_retry_notice(client: Client, where: TaskFilter, *, latest: bool =
         return task_id if await is_locked_out(client, task_id) else ""
 
     try:
-        page = await client.tasks.search(
-            where.queue,
-            where.states or (TaskState.DEAD, TaskState.CANCELLED),
-            type=where.type,
-            labels=where.labels,
-            error=where.error,
-            since_unix_ms=where.since_unix_ms,
-            limit=_MAX_CHECKED,
-        )
-        until_ms = where.until_unix_ms or float("inf")
-        ids = [one.task_id for one in page.tasks if one.submitted_unix_ms < until_ms]
+        failed = replace(where, states=where.states or (TaskState.DEAD, TaskState.CANCELLED))
+        page = await client.tasks.search(where=failed, limit=_MAX_CHECKED)
+        ids = [one.task_id for one in page.tasks]
         found = [one for one in (await for_each(ids[::-1], check))[0] if one]
-        tasks = [one for one in page.tasks if is_pinned(one) and one.task_id in ids]
+        tasks = [one for one in page.tasks if is_pinned(one)]
         pinned = "" if latest else await _old_code_notice(client, tasks)
     except CoordError:
         return ""

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Unpack
 
 from coord.client.approval_types import TaskApproval
+from coord.client.bulk.types import TaskFilter
 from coord.client.durations import Duration
 from coord.client.family_types import Parent
 from coord.client.journal_types import JournalEntry, RunChange
@@ -69,6 +70,7 @@ class Tasks:
         self,
         task_id: str = "",
         *,
+        where: TaskFilter | None = None,
         type: str = "",  # noqa: A002
         decidable: bool = False,
         limit: int | None = None,
@@ -76,11 +78,12 @@ class Tasks:
         timeout_ms: Duration | None = None,
     ) -> builtins.list[TaskApproval]:
         """Return the pending calls of `ctx.approve`, newest task first: those of one task, or of
-        all queues that the caller may read. With `decidable`, return only what the caller may
-        decide."""
+        all queues that the caller may read. `where` selects tasks as in a bulk action. With
+        `decidable`, return only what the caller may decide."""
         return self._loop.run(
             self._inner.approvals(
                 task_id,
+                where=where,
                 type=type,
                 decidable=decidable,
                 limit=limit,
@@ -406,19 +409,24 @@ class Tasks:
         limit: int | None = None,
         after: str = "",
         *,
+        where: TaskFilter | None = None,
+        roots: bool = False,
         omit_payload: bool = False,
         omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: Duration | None = None,
     ) -> builtins.list[Task]:
         """Return up to `limit` tasks in submission order, starting after the task ID `after`. An
-        empty filter matches all tasks. `omit_large` works as in `get`."""
+        empty filter matches all tasks. `where` takes the filter of a bulk action. With `roots`,
+        children and the tasks of workflows are left out. `omit_large` works as in `get`."""
         return self._loop.run(
             self._inner.list(
                 queue,
                 states,
                 limit,
                 after,
+                where=where,
+                roots=roots,
                 omit_payload=omit_payload,
                 omit_large=omit_large,
                 stale=stale,
@@ -431,6 +439,7 @@ class Tasks:
         queue: str = "",
         states: Sequence[TaskState] = (),
         *,
+        where: TaskFilter | None = None,
         type: str = "",  # noqa: A002
         labels: Mapping[str, str] | None = None,
         error: str = "",
@@ -443,13 +452,15 @@ class Tasks:
     ) -> TaskPage:
         """Return the newest tasks that meet all conditions, without payloads and results. `error`
         is part of the last error, ignoring case, and `since_unix_ms` the earliest submission time.
-        A page can be short or empty although the search continues. `parked` matches parked tasks
-        and, if `states` has CLAIMED, those that a worker is trying again. `release` matches the
-        tasks that may still need a release."""
+        `where` takes the filter of a bulk action. A page can be short or empty although the search
+        continues. `parked` matches parked tasks and, if `states` has CLAIMED, those that a worker
+        is trying again; `error` may then also be part of the reason for parking. `release` matches
+        the tasks that may still need a release."""
         return self._loop.run(
             self._inner.search(
                 queue,
                 states,
+                where=where,
                 type=type,
                 labels=labels,
                 error=error,

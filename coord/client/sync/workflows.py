@@ -8,6 +8,7 @@ from __future__ import annotations
 import builtins
 from collections.abc import Iterable, Iterator, Mapping
 
+from coord.client.bulk.types import WorkflowFilter
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.durations import Duration
 from coord.client.family_types import Parent
@@ -209,6 +210,7 @@ class Workflows:
         name: str = "",
         state: WorkflowState = WorkflowState.UNKNOWN,
         *,
+        where: WorkflowFilter | None = None,
         attributes: Mapping[str, FactValue | Between] | None = None,
         limit: int | None = None,
         before: int = 0,
@@ -218,12 +220,14 @@ class Workflows:
         """Return workflows, newest first, without their nodes and results.
 
         `name` filters by definition name. Every entry in `attributes` must match, either exactly or
-        by range, as in `Between(100, 500)`. An empty filter matches all workflows. For the next
-        page, pass the last workflow's `create_revision` as `before`."""
+        by range, as in `Between(100, 500)`. `where` takes the filter of a bulk action. An empty
+        filter matches all workflows. For the next page, pass the last workflow's `create_revision`
+        as `before`."""
         return self._loop.run(
             self._inner.list(
                 name,
                 state,
+                where=where,
                 attributes=attributes,
                 limit=limit,
                 before=before,

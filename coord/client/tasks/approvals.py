@@ -10,6 +10,8 @@ from typing import Any, Final, Protocol
 
 from coord.client.approval_types import TaskApproval
 from coord.client.blobs.large_values import upload_value
+from coord.client.bulk.filters import combined, listing_fields
+from coord.client.bulk.types import TaskFilter
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, to_ms
 from coord.client.journal import Journal, call_message, recorded_entry
@@ -63,6 +65,7 @@ class TaskApprovals:
         self,
         task_id: str = "",
         *,
+        where: TaskFilter | None = None,
         type: str = "",  # noqa: A002 - as in TaskSpec
         decidable: bool = False,
         limit: int | None = None,
@@ -70,13 +73,14 @@ class TaskApprovals:
         timeout_ms: Duration | None = None,
     ) -> builtins.list[TaskApproval]:
         """Return the pending calls of `ctx.approve`, newest task first: those of one task, or of
-        all queues that the caller may read. With `decidable`, return only what the caller may
-        decide."""
+        all queues that the caller may read. `where` selects tasks as in a bulk action. With
+        `decidable`, return only what the caller may decide."""
         if limit is not None and limit < 1:
             raise ValueError(f"limit must be at least 1, or None for all, not {limit}")
+        conditions = listing_fields(combined(TaskFilter, where, type=type))
         return await Pager(self._core, timeout_ms, limit, stale).collect(
             LIST_TASK_APPROVALS,
-            pb.ListTaskApprovalsRequest(task_id=task_id, type=type, decidable=decidable),
+            pb.ListTaskApprovalsRequest(task_id=task_id, decidable=decidable, **conditions),
             "pending",
             _approval_from,
             more="next_revision",

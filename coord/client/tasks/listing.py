@@ -1,21 +1,22 @@
-"""Listings of outermost tasks, and the summaries that the dashboard shows. Not public API."""
+"""The summaries of runs that the dashboard and the command line show. Not public API."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from coord.client.blobs.large_values import has_pointers, still_there
+from coord.client.bulk.filters import search_request
 from coord.client.bulk.types import TaskFilter
 from coord.client.history.convert import page_from
 from coord.client.history.history import LIST_RUNS
 from coord.client.history.types import RunPage
-from coord.client.paging import PAGE_ROWS, Pager
+from coord.client.paging import PAGE_ROWS
 from coord.client.tasks.convert import task_from
 from coord.client.tasks.queues import LIST_QUEUES, queue_from
 from coord.client.tasks.tasks import LIST_TASKS
 from coord.client.transport.stale import Stale
-from coord.client.types import QueueInfo, Task, TaskState
+from coord.client.types import QueueInfo, Task
 from coord.pb import history_pb2
 from coord.pb import task_pb2 as pb
 
@@ -38,45 +39,19 @@ class Summaries(NamedTuple):
     next_before: str
 
 
-async def list_roots(
-    client: Client,
-    *,
-    queue: str,
-    states: Sequence[TaskState],
-    limit: int,
-    after: str,
-    omit_large: bool,
-    stale: Stale | None,
-) -> list[Task]:
-    """Do the same as `client.tasks.list` for outermost tasks."""
-    names = [pb.TaskState.Name(int(one)) for one in states]
-    request = pb.ListTasksRequest(
-        queue=queue, states=names, after_task_id=after, accept_pointers=True, roots=True
-    )
-    pager, found = Pager(client._core, None, limit, stale), list[Task]()
-    async for reply in pager.pages(LIST_TASKS, request, "tasks", after_task_id="task_id"):
-        page = [task_from(task) for task in reply.tasks]
-        if any(map(has_pointers, page)):
-            page = await still_there(client._core, page, None, omit=omit_large)
-            pager.discount(len(reply.tasks) - len(page))
-        found += page
-    return found
-
-
 async def awaited_by_roots(
-    client: Client, listed: Sequence[Task], *, queue: str, before: str, stale: Stale | None
+    client: Client, listed: Sequence[Task], *, where: TaskFilter, before: str, stale: Stale | None
 ) -> dict[str, Sequence[pb.Awaited]]:
-    """Return what the unfinished tasks from `list_roots` wait for, with one request for each 100.
-    Only a search reports that, and it reads backward from the task `before`, or from the newest."""
+    """Return what the unfinished outermost tasks from a listing wait for, with one request for
+    each 100. Only a search reports that. It reads backward from the task `before`, or from the
+    newest."""
     wanted = {one.task_id: one for one in listed if not one.finished}
     oldest = min([one.create_revision for one in wanted.values()], default=0)
-    request = pb.ListTasksRequest(
-        queue=queue,
-        states=sorted({pb.TaskState.Name(int(one.state)) for one in wanted.values()}),
+    request = search_request(
+        replace(where, states=sorted({one.state for one in wanted.values()})),
+        pb.TaskSearch(summarize=True),
         limit=PAGE_ROWS,
         after_task_id=before,
-        omit_payload=True,
-        search=pb.TaskSearch(summarize=True),
         roots=True,
     )
     core, found = client._core, dict[str, Sequence[pb.Awaited]]()
@@ -96,22 +71,8 @@ async def summarize_tasks(
     client: Client, where: TaskFilter, *, roots: bool, limit: int, before: str
 ) -> Summaries:
     """Search the tasks in the cluster, newest first, with one request."""
-    search = pb.TaskSearch(
-        type=where.type,
-        labels=where.labels,
-        error=where.error,
-        since_unix_ms=where.since_unix_ms,
-        summarize=True,
-    )
-    request = pb.ListTasksRequest(
-        queue=where.queue,
-        states=[pb.TaskState.Name(int(one)) for one in where.states],
-        limit=limit,
-        after_task_id=before,
-        omit_payload=True,
-        search=search,
-        roots=roots,
-    )
+    search = pb.TaskSearch(summarize=True)
+    request = search_request(where, search, limit=limit, after_task_id=before, roots=roots)
     reply = await client._core.read(LIST_TASKS, request, None)
     rows = [Summary(task_from(one), one.preview, one.awaited) for one in reply.tasks]
     return Summaries(rows, reply.next_task_id)

@@ -7,6 +7,7 @@ import json
 import re
 from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from dataclasses import replace
 from typing import Any, Final, NamedTuple, TypeVar
 
 from coord.client import (
@@ -50,22 +51,12 @@ async def parked_tasks(
 ) -> AsyncGenerator[Task]:
     """Yield the parked tasks that match a filter, newest first. With `tried`, include those that a
     worker has claimed since, and may be about to park again."""
-    states = where.states or (*_UNCLAIMED, *[TaskState.CLAIMED] * tried)
+    where = replace(where, states=where.states or (*_UNCLAIMED, *[TaskState.CLAIMED] * tried))
     before = ""
     while True:
-        page = await client.tasks.search(
-            where.queue,
-            states,
-            type=where.type,
-            labels=where.labels,
-            since_unix_ms=where.since_unix_ms,
-            parked=True,
-            limit=500,
-            before=before,
-        )
+        page = await client.tasks.search(where=where, parked=True, limit=500, before=before)
         for task in page.tasks:
-            if not where.until_unix_ms or task.submitted_unix_ms < where.until_unix_ms:
-                yield task
+            yield task
         if not (before := page.next_before):
             return
 

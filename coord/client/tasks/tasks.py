@@ -12,6 +12,8 @@ from typing import Unpack
 from weakref import WeakSet, WeakValueDictionary
 
 from coord.client.blobs.large_values import has_pointers, still_there, whole_task, whole_tasks
+from coord.client.bulk.filters import combined, listing_fields, search_request
+from coord.client.bulk.types import TaskFilter
 from coord.client.context import ClientContext
 from coord.client.durations import Duration, enum_number, to_ms
 from coord.client.family_types import Parent
@@ -295,16 +297,20 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities, ReportsUnkeyed):
         limit: int | None = None,
         after: str = "",
         *,
+        where: TaskFilter | None = None,
+        roots: bool = False,
         omit_payload: bool = False,
         omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: Duration | None = None,
     ) -> builtins.list[Task]:
         """Return up to `limit` tasks in submission order, starting after the task ID `after`. An
-        empty filter matches all tasks. `omit_large` works as in `get`."""
+        empty filter matches all tasks. `where` takes the filter of a bulk action. With `roots`,
+        children and the tasks of workflows are left out. `omit_large` works as in `get`."""
+        where = combined(TaskFilter, where, queue=queue, states=_states_in(states))
         request = pb.ListTasksRequest(
-            queue=queue,
-            states=[pb.TaskState.Name(enum_number("states", s, TaskState)) for s in states],
+            **listing_fields(where),
+            roots=roots,
             after_task_id=after,
             omit_payload=omit_payload,
             accept_pointers=True,
@@ -323,6 +329,7 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities, ReportsUnkeyed):
         queue: str = "",
         states: Sequence[TaskState] = (),
         *,
+        where: TaskFilter | None = None,
         type: str = "",  # noqa: A002 - as in TaskSpec
         labels: Mapping[str, str] | None = None,
         error: str = "",
@@ -335,25 +342,23 @@ class Tasks(HeldTasks, TaskApprovals, TaskPriorities, ReportsUnkeyed):
     ) -> TaskPage:
         """Return the newest tasks that meet all conditions, without payloads and results. `error`
         is part of the last error, ignoring case, and `since_unix_ms` the earliest submission time.
-        A page can be short or empty although the search continues. `parked` matches parked tasks
-        and, if `states` has CLAIMED, those that a worker is trying again. `release` matches the
-        tasks that may still need a release."""
-        request = pb.ListTasksRequest(
+        `where` takes the filter of a bulk action. A page can be short or empty although the search
+        continues. `parked` matches parked tasks and, if `states` has CLAIMED, those that a worker
+        is trying again; `error` may then also be part of the reason for parking. `release` matches
+        the tasks that may still need a release."""
+        where = combined(
+            TaskFilter,
+            where,
             queue=queue,
-            states=[pb.TaskState.Name(enum_number("states", s, TaskState)) for s in states],
-            limit=limit,
-            after_task_id=before,
-            omit_payload=True,
-            search=pb.TaskSearch(
-                type=type,
-                labels=labels,
-                error=error,
-                since_unix_ms=since_unix_ms,
-                parked=parked,
-                release=release,
-                tried=TaskState.CLAIMED in states,
-            ),
+            states=_states_in(states),
+            type=type,
+            labels=labels,
+            error=error,
+            since_unix_ms=since_unix_ms,
         )
+        tried = TaskState.CLAIMED in where.states
+        search = pb.TaskSearch(parked=parked, release=release, tried=tried)
+        request = search_request(where, search, limit=limit, after_task_id=before)
         reply = await self._core.read(LIST_TASKS, request, timeout_ms)
         return TaskPage(tuple(map(task_from, reply.tasks)), reply.next_task_id)
 
@@ -624,3 +629,7 @@ async def _send(
 
 def _submitted(reply: pb.SubmitResponse) -> builtins.list[SubmittedTask]:
     return [SubmittedTask(task.task_id, task.revision, task.existed) for task in reply.tasks]
+
+
+def _states_in(states: Sequence[TaskState]) -> list[TaskState]:
+    return [TaskState(enum_number("states", one, TaskState)) for one in states]

@@ -10,6 +10,8 @@ from functools import partial
 
 from coord.client.blobs.large_values import resolved, whole_workflow
 from coord.client.blobs.transfer import Owner
+from coord.client.bulk.filters import combined, listing_fields
+from coord.client.bulk.types import WorkflowFilter
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.durations import Duration, enum_number, to_ms
 from coord.client.family_types import Parent
@@ -46,7 +48,6 @@ from coord.client.workflows.convert import (
     explanation_from,
     fact_messages,
     pending_from,
-    search_messages,
     version_message,
     workflow_from,
 )
@@ -203,6 +204,7 @@ class Workflows(Controls, ReportsUnkeyed):
         name: str = "",
         state: WorkflowState = WorkflowState.UNKNOWN,
         *,
+        where: WorkflowFilter | None = None,
         attributes: Mapping[str, FactValue | Between] | None = None,
         limit: int | None = None,
         before: int = 0,
@@ -212,14 +214,14 @@ class Workflows(Controls, ReportsUnkeyed):
         """Return workflows, newest first, without their nodes and results.
 
         `name` filters by definition name. Every entry in `attributes` must match, either exactly or
-        by range, as in `Between(100, 500)`. An empty filter matches all workflows. For the next
-        page, pass the last workflow's `create_revision` as `before`.
+        by range, as in `Between(100, 500)`. `where` takes the filter of a bulk action. An empty
+        filter matches all workflows. For the next page, pass the last workflow's `create_revision`
+        as `before`.
         """
         wanted = enum_number("state", state, WorkflowState)
-        equal, ranges = search_messages(attributes)
-        request = pb.ListWorkflowsRequest(
-            name=name, state=wanted, attributes=equal, ranges=ranges, before_revision=before
-        )
+        states = [WorkflowState(wanted)] if wanted else []
+        where = combined(WorkflowFilter, where, name=name, states=states, attributes=attributes)
+        request = pb.ListWorkflowsRequest(**listing_fields(where), before_revision=before)
         return await Pager(self._core, timeout_ms, limit or None, stale).collect(
             LIST_WORKFLOWS, request, "workflows", workflow_from, before_revision="create_revision"
         )

@@ -5,12 +5,10 @@ its parent would make the parent fail instead."""
 
 from __future__ import annotations
 
-from itertools import islice
 from typing import Final
 
 from coord.common.records import NamedTuple
 from coord.core.base.paging import Step
-from coord.core.base.request import Labels
 from coord.core.bulk.rules import (
     LEFT_TO_CALLER,
     TASK_STATES,
@@ -20,15 +18,14 @@ from coord.core.bulk.rules import (
     task_exclusion,
     workflow_exclusion,
 )
+from coord.core.search.filters import Filter
+from coord.core.search.steps import find_tasks, find_workflows
 from coord.core.state import State
-from coord.core.tasks.causes import Cause, error_text
+from coord.core.tasks.causes import Cause
 from coord.core.tasks.lifecycle.descendants import is_left_to_caller
-from coord.core.tasks.queries import task_step
-from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.records import Task
 from coord.core.tasks.states import TaskState
-from coord.core.workflows.queries.reasons import whole_reason
-from coord.core.workflows.state.records import Facts, Workflow
-from coord.core.workflows.state.search_index import Ranges, has_all, is_within
+from coord.core.workflows.state.records import Workflow
 from coord.core.workflows.state.tables import flow_tables
 
 _STEP_ROWS: Final = 500
@@ -37,39 +34,24 @@ _REPLACING_CAUSES: Final = frozenset({Cause.MADE_WAY, Cause.KEY_IN_USE})
 
 
 class Search(NamedTuple):
-    """See coord.v1.BulkFindRequest. `name` is the queue, or the name of the definition. `states`
-    is never empty, and `error` is case-folded."""
+    """See coord.v1.BulkFindRequest. `where.states` is never empty."""
 
     action: int
-    namespace: str
+    where: Filter
     revision: int
-    states: frozenset[int]
-    name: str = ""
-    error: str = ""
-    since_unix_ms: int = 0
-    until_unix_ms: int = 0
-    ids: tuple[str, ...] = ()
-    type: str = ""
-    labels: Labels = ()
-    attributes: Facts = ()
-    ranges: Ranges = ()
     priority: int | None = None
 
     def covers(self, run: Task | Workflow) -> bool:
         """Return whether the count at `revision` has included a run that matches now. If a change
         can make a run match, only one that has not changed since is certain to have matched."""
         of = TASK_STATES if isinstance(run, Task) else WORKFLOW_STATES
-        if self.error or self.attributes or self.ranges:
+        if self.where.error or self.where.attributes or self.where.ranges:
             return run.mod_revision <= self.revision
-        if self.states == of[self.action]:
+        if self.where.states == of[self.action]:
             return is_covered(self.action, self.revision, run)
         if isinstance(run, Task) and run.state is TaskState.CLAIMED:
             return run.token <= self.revision  # the revision of its claim
         return run.mod_revision <= self.revision
-
-    def includes_time(self, unix_ms: int) -> bool:
-        until_ms = self.until_unix_ms
-        return unix_ms >= self.since_unix_ms and (not until_ms or unix_ms < until_ms)
 
 
 class Match(NamedTuple):
@@ -82,29 +64,14 @@ class Match(NamedTuple):
 
 def next_tasks(state: State, search: Search, after: int) -> Step:
     """Examine the next tasks after a serial, and return a `Match` for each that matches."""
-    if search.ids:
-        step = _listed([serial_of(one) for one in search.ids], after)
-    else:
-        states = [TaskState(one) for one in search.states]
-        step = task_step(state, search.name, states, _STEP_ROWS, after, search.namespace)
+    step = find_tasks(state, search.where, _STEP_ROWS, after)
     return _matches(step, search, [_match_task(state, search, one) for one in step.found])
 
 
 def next_workflows(state: State, search: Search, after: int) -> Step:
     """Do the same as `next_tasks` for workflows."""
-    tables = flow_tables(state)
-    if search.ids:
-        names = [(search.namespace, one) for one in search.ids]
-        step = _listed([tables.by_name[name] for name in names if name in tables.by_name], after)
-    else:
-        keys = tables.workflows.keys_between(after, inclusive=(False, False))
-        serials = tuple(islice(keys, _STEP_ROWS))
-        step = Step(serials, serials[-1] if serials else after, len(serials) < _STEP_ROWS)
+    step = find_workflows(state, search.where, _STEP_ROWS, after)
     return _matches(step, search, [_match_workflow(state, search, one) for one in step.found])
-
-
-def _listed(serials: list[int], after: int) -> Step:
-    return Step(tuple(sorted({one for one in serials if one > after})), after, True)
 
 
 def _matches(step: Step, search: Search, matches: list[Match | None]) -> Step:
@@ -113,8 +80,8 @@ def _matches(step: Step, search: Search, matches: list[Match | None]) -> Step:
 
 
 def _match_task(state: State, search: Search, serial: int) -> Match | None:
-    task, tables = state.tasks.get(serial), state.task_tables
-    if task is None or not _fits(search, task):
+    task, tables = state.tasks[serial], state.task_tables
+    if not search.covers(task):
         return None
 
     def exclusion(one: Task) -> str:
@@ -123,8 +90,7 @@ def _match_task(state: State, search: Search, serial: int) -> Match | None:
         return task_exclusion(tables, search.action, one, state.level, search.priority)
 
     def is_selected(one: Task) -> bool:
-        is_listed = not search.ids or one.task_id in search.ids
-        return is_listed and _fits(search, one) and not exclusion(one)
+        return search.where.matches_task(one) and search.covers(one) and not exclusion(one)
 
     if search.action == Action.RETRY and is_left_to_caller(
         tables, serial, task.mod_revision, search.revision, is_selected
@@ -133,34 +99,10 @@ def _match_task(state: State, search: Search, serial: int) -> Match | None:
     return Match(serial, task.task_id, exclusion(task))
 
 
-def _fits(search: Search, task: Task) -> bool:
-    return not (
-        task.queue[0] != search.namespace
-        or task.state not in search.states
-        or not search.covers(task)
-        or (search.name and task.queue[1] != search.name)
-        or (search.type and task.type != search.type)
-        or (search.labels and not set(task.labels).issuperset(search.labels))
-        or not search.includes_time(task.submitted_wall_ms)
-        or (search.error and search.error not in error_text(task).casefold())
-    )
-
-
 def _match_workflow(state: State, search: Search, serial: int) -> Match | None:
     tables = flow_tables(state)
     one = tables.workflows[serial]
-    if (
-        one.name[0] != search.namespace
-        or not one.retention_ms  # it is being purged
-        or one.state not in search.states
-        or not search.covers(one)
-        or (search.name and tables.stored(one).definition.name != search.name)
-        or (search.attributes and not has_all(one, search.attributes))
-        or (search.ranges and not is_within(one, search.ranges))
-        or not search.includes_time(one.started_wall_ms)
-    ):
-        return None
-    if search.error and search.error not in whole_reason(state, tables, one, one.why).casefold():
+    if not one.retention_ms or not search.covers(one):  # without one, it is being purged
         return None
     if search.action == Action.RETRY and is_left_to_caller(
         tables.tasks, serial, one.stopped, search.revision

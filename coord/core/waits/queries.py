@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
@@ -50,19 +51,18 @@ def obstacle(caller: Caller | None, task: Task, request: Request) -> str:
     return "" if caller.may(Verb.SUBMIT, Thing.QUEUE, task.queue) else "submit"
 
 
-class Filter(NamedTuple):
-    """See coord.v1.ListTaskApprovalsRequest."""
+class Wanted(NamedTuple):
+    """See coord.v1.ListTaskApprovalsRequest. `matches` must also check the namespace."""
 
+    matches: Callable[[Task], bool]
     task_id: str = ""
-    type: str = ""
     decidable: bool = False
 
 
 def pending_page(
     state: State,
-    namespace: str,
     caller: Caller | None,
-    wanted: Filter,
+    wanted: Wanted,
     limit: int,
     before: EntryId | None,
 ) -> tuple[list[tuple[Task, Request]], EntryId | None]:
@@ -77,7 +77,7 @@ def pending_page(
     found: list[tuple[Task, Request]] = []
     for at in examined:
         task = state.tasks.get(at[0])
-        if task is None or task.queue[0] != namespace or wanted.type not in ("", task.type):
+        if task is None or not wanted.matches(task):
             continue
         if caller is not None and not caller.may(Verb.READ, Thing.QUEUE, task.queue):
             continue

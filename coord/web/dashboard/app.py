@@ -83,7 +83,7 @@ class _Dashboard:
             return _error_page(visit, *_described(error), nav=page.nav)
         if isinstance(loaded, Response):
             return loaded
-        return _render(visit, page.name, {**frame, **loaded})
+        return _render(visit, page.name, {**frame, **loaded}, 400 if loaded.get("invalid") else 200)
 
     async def act(self, handle: Handler, request: Request) -> Response:
         visit = Visit(request)

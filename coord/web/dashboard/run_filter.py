@@ -1,17 +1,16 @@
-"""The filter of the runs page. It lives in the URL, and bulk actions use the same one."""
+"""The filter of the pages that list runs. It lives in the URL, and bulk actions use it too."""
 
 from __future__ import annotations
 
-import json
-import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Final
 
-from coord.client import TaskFilter, TaskState, WorkflowFilter, WorkflowState
+from coord.client import InvalidArgumentError, TaskFilter, TaskState, WorkflowFilter, WorkflowState
 from coord.client.workflow_types import FactValue
 from coord.common.durations import parse_ms
 from coord.web.dashboard import formats
+from coord.web.dashboard.label_syntax import parse_labels
 from coord.web.dashboard.visit import BadInput, Visit
 
 PERIODS: Final = {"15m": "15 minutes", "1h": "hour", "24h": "24 hours", "7d": "7 days"}
@@ -23,16 +22,19 @@ _WORKFLOW_STATES: Final = {str(one): one for one in WorkflowState if one}
 @dataclass(frozen=True, slots=True)
 class RunFilter:
     """Conditions on tasks or workflows. `type` is also the name of a workflow's definition.
-    `fields` has them as they appear in the URL."""
+    `fields` has them as they appear in the URL. If they are invalid, `problem` says why, and the
+    filter is good only for showing its form again."""
 
     kind: str
     queue: str
     type: str
     state: str
-    labels: Mapping[str, str]
     error: str
-    since_unix_ms: int
     fields: Mapping[str, str]
+    labels: Mapping[str, str] = field(default_factory=dict)
+    attributes: Mapping[str, FactValue] = field(default_factory=dict)
+    since_unix_ms: int = 0
+    problem: str = ""
 
     @property
     def states(self) -> Mapping[str, TaskState | WorkflowState]:
@@ -55,56 +57,45 @@ class RunFilter:
         return WorkflowFilter(
             name=self.type,
             states=[_WORKFLOW_STATES[self.state]] if self.state else [],
-            attributes={name: _attribute(text) for name, text in self.labels.items()},
+            attributes=self.attributes,
             error=self.error,
             since_unix_ms=self.since_unix_ms,
         )
 
 
 def run_filter(visit: Visit, now_ms: int) -> RunFilter:
-    """Return the filter of a request. A period in it ends at `now_ms`."""
+    """Return the filter of a request. A period in it ends at `now_ms`. Raises BadInput."""
+    if (found := form_filter(visit, now_ms)).problem:
+        raise BadInput(found.problem)
+    return found
+
+
+def form_filter(visit: Visit, now_ms: int) -> RunFilter:
+    """Do the same as `run_filter` for a page that shows a mistake in its form."""
     kind = visit.text("kind") or "tasks"
     if kind not in {"tasks", "workflows"}:
         raise BadInput("The kind of run must be “tasks” or “workflows”.")
     given = {name: visit.text(name) for name in _FIELDS}
     if given["state"] == "claimed":
         given["state"] = "running"
-    if kind == "workflows" and given["queue"]:
-        raise BadInput("Workflows cannot be filtered by queue.")
-    found = RunFilter(
-        kind,
-        given["queue"],
-        given["type"],
-        given["state"],
-        _labels(given["label"]),
-        given["error"],
-        _start_ms(given["since"], now_ms),
-        {name: text for name, text in given.items() if text},
-    )
+    fields = {name: text for name, text in given.items() if text}
+    found = RunFilter(kind, given["queue"], given["type"], given["state"], given["error"], fields)
+    if kind == "workflows" and found.queue:
+        return replace(found, problem="Workflows cannot be filtered by queue.")
     if found.state and found.state not in found.states:
-        raise BadInput(f"The state must be one of {', '.join(found.states)}.")
-    return found
-
-
-def _labels(text: str) -> dict[str, str]:
-    """Parse "a=1, b=2". A comma that no further name follows belongs to the value."""
-    parts = re.split(r",\s*(?=[^,=]+=)", text.strip()) if text.strip() else []
-    pairs = [part.partition("=") for part in parts]
-    if not all(name and equals for name, equals, _ in pairs):
-        raise BadInput("Write labels as name=value, and separate several with commas.")
-    found = {name.strip(): value.strip() for name, _, value in pairs}
-    if len(found) < len(pairs):
-        raise BadInput("Each label may appear only once in a filter.")
-    return found
-
-
-def _attribute(text: str) -> FactValue:
-    """Read integers and booleans as the CLI does. Text in double quotes stays text."""
+        return replace(found, problem=f"The state must be one of {', '.join(found.states)}.")
     try:
-        value = json.loads(text)
-    except ValueError, RecursionError:
-        return text
-    return value if isinstance(value, int | str) else text
+        labels, attributes = parse_labels(given["label"])
+        since_ms = _start_ms(given["since"], now_ms)
+    except BadInput as error:
+        return replace(found, problem=str(error))
+    return replace(found, labels=labels, attributes=attributes, since_unix_ms=since_ms)
+
+
+def refused(where: RunFilter, error: InvalidArgumentError) -> RunFilter:
+    """Return a filter with the cluster's objection as its problem."""
+    text = str(error).removesuffix(".")
+    return replace(where, problem=f"{text[:1].upper()}{text[1:]}.")
 
 
 def _start_ms(period: str, now_ms: int) -> int:

@@ -40,7 +40,8 @@ class Section:
         self, name: str, *, title: str = "", nav: str = "", refresh_ms: int = 3_000
     ) -> Callable[[_L], _L]:
         """Declare a page. The function must not change anything. It returns a response or the
-        template's context, which may override `title` and `refresh_ms` (0 turns refreshing off)."""
+        template's context, which may override `title` and `refresh_ms` (0 turns refreshing off).
+        With `invalid`, the page shows a mistake in its form, and has the status 400."""
 
         def declare(load: _L) -> _L:
             self.pages[name] = Page(name, title, nav or name, refresh_ms, load)

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from coord.client import Client, NotFoundError, TaskSpec, TaskState
+from coord.core.search import steps
 from coord.core.tasks import queries
 from coord.node.rpc.services.tasks import search
 from coord.testing import LocalCluster
@@ -26,7 +27,7 @@ async def test_a_search_finds_what_a_full_listing_has(
     step_rows: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queries, "STEP_ROWS", step_rows)
-    monkeypatch.setattr(search, "STEP_ROWS", step_rows)
+    monkeypatch.setattr(steps, "SEARCHED_ROWS", step_rows)
     monkeypatch.setattr(search, "MAX_STEPS", 2)
     async with LocalCluster() as cluster:
         client = cluster.client

@@ -8,13 +8,15 @@ import pytest
 
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.domains import text_of
+from coord.core.search import steps
+from coord.core.search.filters import Filter
 from coord.core.workflows.errors import SENTENCES, bad_commit, node_not_open, others_decide
-from coord.core.workflows.queries import views
 from coord.core.workflows.queries.reasons import reason_text
-from coord.core.workflows.queries.views import list_definitions, list_workflows, node_results
+from coord.core.workflows.queries.views import list_definitions, node_results
 from coord.core.workflows.state.records import Why, WorkflowState
 from coord.core.workflows.state.tables import flow_tables
 from tests.support.core_scenario import CoreScenario
+from tests.support.search import workflow_ids
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +36,7 @@ def some() -> CoreScenario:
 
 
 def ids(some: CoreScenario, **filters: Any) -> list[str]:
-    return [one.id for one in list_workflows(some.machine.state, **filters)[0]]
+    return workflow_ids(some.machine.state, Filter(**filters))
 
 
 def test_the_newest_come_first(some: CoreScenario) -> None:
@@ -45,7 +47,7 @@ def test_the_newest_come_first(some: CoreScenario) -> None:
     ("filters", "expected"),
     [
         ({"name": "v"}, ["w8", "w6", "w4", "w2", "w0"]),
-        ({"wanted": WorkflowState.COMPLETED}, ["w1", "w0"]),
+        ({"states": frozenset({WorkflowState.COMPLETED})}, ["w1", "w0"]),
         ({"attributes": (("n", 3),)}, ["w3"]),
         ({"attributes": (("even", True), ("one", 1))}, ["w8", "w6", "w4", "w2", "w0"]),
         ({"attributes": (("even", True), ("n", 3))}, []),
@@ -64,16 +66,8 @@ def test_pages(
     some: CoreScenario, attributes: Any, at_once: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A page ends when it is full, or when enough was looked at."""
-    monkeypatch.setattr(views, "_LISTED_AT_ONCE", at_once)
-    found, before = [], 0
-    for _ in range(10):
-        page, before = list_workflows(
-            some.machine.state, name="v", attributes=attributes, limit=2, before_revision=before
-        )
-        found += [one.id for one in page]
-        if not before:
-            break
-    assert not before
+    monkeypatch.setattr(steps, "SEARCHED_ROWS", at_once)
+    found = workflow_ids(some.machine.state, Filter(name="v", attributes=attributes), 2)
     assert found == ["w8", "w6", "w4", "w2", "w0"]
 
 

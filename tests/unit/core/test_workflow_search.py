@@ -10,16 +10,17 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
+from coord.core.search.filters import Filter
 from coord.core.state import State
 from coord.core.workflows.definitions.model import Definition, FactValue, Node, Wait
 from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.start import StartWorkflow
-from coord.core.workflows.queries.views import list_workflows
 from coord.core.workflows.state import search_index
 from coord.core.workflows.state.records import WorkflowState
 from coord.core.workflows.state.search_index import AttributeIndex, Between
 from coord.core.workflows.state.tables import flow_tables
 from tests.support.core_scenario import CoreScenario
+from tests.support.search import workflow_ids
 
 MANY = 30
 
@@ -41,7 +42,7 @@ def state() -> State:
 
 
 def found(state: State, name: str = "", wanted: int = 0) -> list[str]:
-    return [one.id for one in list_workflows(state, name, wanted)[0]]
+    return workflow_ids(state, Filter(name=name, states=frozenset({wanted} - {0})))
 
 
 def restored(state: State) -> State:
@@ -88,7 +89,7 @@ def started_with(values: list[FactValue]) -> State:
 
 def within(state: State, low: FactValue | None, high: FactValue | None, kind: Any = int) -> str:
     ranges = (("cost", Between(kind, low, high)),)
-    return " ".join([one.id for one in list_workflows(state, ranges=ranges)[0]])
+    return " ".join(workflow_ids(state, Filter(ranges=ranges)))
 
 
 @pytest.mark.parametrize("most", [0, 2_000])

@@ -172,7 +172,8 @@ async def test_the_dashboard_changes_one_task_or_all_that_match():
         client = d.cluster.client
         ids = await submit(client, 2, type="a", priority=1) + await submit(client, 1)
         await d.press(await d.get("task", id=ids[2]), "Set priority", priority="-4")
-        asked = await d.press(await d.get("runs", type="a"), "Prioritize matching…", priority="0")
+        form = await d.get((await d.get("runs", type="a")).link("Prioritize matching…"))
+        asked = await d.press(form, "Count matching tasks", priority="0")
         await d.press(await d.get(asked["goto"]), "Prioritize 2 tasks")
         assert await priorities(client, ids) == [0, 0, -4]
 

@@ -39,7 +39,6 @@ from coord.core.workflows.state.records import (
     Workflow,
     WorkflowState,
 )
-from coord.core.workflows.state.search_index import Ranges, has_all, is_within
 from coord.core.workflows.state.tables import (
     find_definition,
     find_workflow,
@@ -48,7 +47,6 @@ from coord.core.workflows.state.tables import (
 )
 
 _SHOWN_TASKS: Final = 100
-_LISTED_AT_ONCE: Final = 2_000
 
 
 class NodeInfo(NamedTuple):
@@ -306,39 +304,6 @@ def grace_of(state: State, task: Task) -> tuple[int, str] | None:
     if not workflow.revoked_ms:
         return None
     return max(0, workflow.revoked_ms - state.now_ms), reason_text(workflow.why)
-
-
-def list_workflows(
-    state: State,
-    name: str = "",
-    wanted: int = 0,
-    attributes: Facts = (),
-    limit: int = 0,
-    before_revision: int = 0,
-    namespace: str = DEFAULT_NAMESPACE,
-    ranges: Ranges = (),
-) -> tuple[list[WorkflowInfo], int]:
-    """Look at some workflows, newest first. Return those that match, without their results, and the
-    revision before which to go on; 0 if there are no more. `wanted`: a `WorkflowState`, or 0."""
-    tables, count = flow_tables(state), page_limit(state.limits, limit)
-    serials = tables.attributes.find(namespace, name, wanted, attributes, before_revision, ranges)
-    found: list[WorkflowInfo] = []
-    looked_at = list(islice(serials, _LISTED_AT_ONCE + 1))
-    for at, serial in enumerate(looked_at[:_LISTED_AT_ONCE], 1):
-        one = tables.workflows[serial]
-        if wanted and one.state != wanted:
-            continue
-        if name and tables.stored(one).definition.name != name:
-            continue
-        if attributes and not has_all(one, attributes):
-            continue
-        if ranges and not is_within(one, ranges):
-            continue
-        found.append(workflow_info(state, one, bare=True))
-        if len(found) == count:
-            return found, serial if at < len(looked_at) else 0
-    is_last = len(looked_at) <= _LISTED_AT_ONCE
-    return found, 0 if is_last else looked_at[_LISTED_AT_ONCE - 1]
 
 
 def node_results(

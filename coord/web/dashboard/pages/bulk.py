@@ -5,12 +5,15 @@ from __future__ import annotations
 from contextlib import aclosing
 from typing import Final
 
+from starlette.responses import RedirectResponse, Response
+
 from coord.client import BulkAction, BulkPlan, BulkProgress, TaskFilter, WorkflowFilter
 from coord.client.diagnosis.latest import check_latest, retry_latest_batches
 from coord.client.diagnosis.locks import bulk_retry_notice
 from coord.web.dashboard import formats
 from coord.web.dashboard.reading import optional
-from coord.web.dashboard.run_filter import RunFilter, run_filter
+from coord.web.dashboard.rendering import HEADERS
+from coord.web.dashboard.run_filter import RunFilter, form_filter, run_filter
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
 
@@ -23,8 +26,12 @@ _PAST: Final = {"retry": "Retried", "cancel": "Cancelled", "prioritize": "Change
 
 
 @section.page("bulk", nav="runs", refresh_ms=0)
-async def count(visit: Visit) -> dict[str, object]:
-    action, where = _action(visit), run_filter(visit, visit.now_ms)
+async def count(visit: Visit) -> dict[str, object] | Response:
+    action, where = _action(visit), form_filter(visit, visit.now_ms)
+    if where.problem:  # that page shows it in the form
+        return RedirectResponse(visit.url("runs", kind=where.kind, **where.fields), 303, HEADERS)
+    if action is BulkAction.PRIORITIZE and _priority(visit) is None:
+        return {"title": "Prioritize tasks", "where": where, "plan": None}
     plan = await visit.client.bulk.count(action, _conditions(where), priority=_priority(visit))
     retries_tasks = action is BulkAction.RETRY and where.kind == "tasks" and plan.count > 0
     offers_latest = retries_tasks and bool(await optional(visit.client.deployments.releases()))

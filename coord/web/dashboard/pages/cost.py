@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from coord.client import Cost
+from coord.client import Cost, InvalidArgumentError
 from coord.client.history.costs import (
     caveats,
     charge_rows,
@@ -16,7 +16,8 @@ from coord.client.history.costs import (
 )
 from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.web.dashboard.charts import bar_chart
-from coord.web.dashboard.run_filter import run_filter
+from coord.web.dashboard.label_syntax import labels_text
+from coord.web.dashboard.run_filter import RunFilter, form_filter, refused
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Visit
 
@@ -38,14 +39,29 @@ _REFRESH_MS: Final = 60_000
 
 @section.page("cost", title="Cost")
 async def cost(visit: Visit) -> dict[str, object]:
-    where, period, now_ms = (
-        run_filter(visit, visit.now_ms),
-        visit.text("since") or "7d",
-        visit.now_ms,
-    )
+    where, period = form_filter(visit, visit.now_ms), visit.text("since") or "7d"
     if period not in _PERIODS:
         raise BadInput(f"The period must be one of {', '.join(_PERIODS)}.")
     by = f"label:{key}" if (key := visit.text("key").strip()) else visit.text("by") or "model"
+    filters = {name: visit.text(name) or None for name in ("since", "queue", "label", "run")}
+    form = {
+        "by": by,
+        "filters": filters,
+        "period": period,
+        "periods": {value: name for value, (name, _) in _PERIODS.items()},
+    }
+    try:
+        if not where.problem:
+            return {**form, "invalid": "", **await _report(visit, where, period, by, filters)}
+    except InvalidArgumentError as error:
+        where = refused(where, error)
+    return {**form, "invalid": where.problem, "refresh_ms": 0}
+
+
+async def _report(
+    visit: Visit, where: RunFilter, period: str, by: str, filters: dict[str, str | None]
+) -> dict[str, object]:
+    now_ms = visit.now_ms
     since_ms, interval_ms = where.since_unix_ms or now_ms - 7 * 24 * _HOUR_MS, _PERIODS[period][1]
     report = await visit.client.history.cost(
         by=by,
@@ -59,21 +75,16 @@ async def cost(visit: Visit) -> dict[str, object]:
     )
     starts = range(since_ms - since_ms % interval_ms, now_ms + 1, interval_ms)
     bars = {start: report.intervals.get(start, Cost()) for start in starts}
-    filters = {name: visit.text(name) or None for name in ("since", "queue", "label", "run")}
     groups = islice(report.groups.items(), _ROWS)
     return {
         "report": report,
         "caveats": caveats(report),
-        "rows": [(key, _link(visit, by, key, filters), one) for key, one in groups],
+        "rows": [(key, _link(visit, where, by, key, filters), one) for key, one in groups],
         "charges": list(islice(charge_rows(report.charges), 4 * _ROWS + 1)),
         "max_charges": 4 * _ROWS,
         "chart": bar_chart([one.usd for one in bars.values()], 0.001),
         "columns": [(start, price_text(one)) for start, one in bars.items()],
         "interval_ms": interval_ms,
-        "by": by,
-        "filters": filters,
-        "period": period,
-        "periods": {value: name for value, (name, _) in _PERIODS.items()},
         "dollars": dollars,
         "price_text": price_text,
         "unknown_text": unknown_text,
@@ -82,7 +93,7 @@ async def cost(visit: Visit) -> dict[str, object]:
     }
 
 
-def _link(visit: Visit, by: str, key: str, filters: dict[str, str | None]) -> str:
+def _link(visit: Visit, where: RunFilter, by: str, key: str, filters: dict[str, str | None]) -> str:
     """Return the page of a run, or that of the most expensive runs in a group, or ""."""
     if key in ("", "(other)") or by in ("model", "type"):
         return ""
@@ -92,6 +103,5 @@ def _link(visit: Visit, by: str, key: str, filters: dict[str, str | None]) -> st
         return visit.url("mailbox", name=key)
     if by == "queue":
         return visit.url("cost", **{**filters, "by": "run", "queue": key})
-    labels = {**run_filter(visit, visit.now_ms).labels, by.removeprefix("label:"): key}
-    label = ", ".join(f"{name}={value}" for name, value in labels.items())
+    label = labels_text({**where.labels, by.removeprefix("label:"): key})
     return visit.url("cost", **{**filters, "by": "run", "label": label})

@@ -14,6 +14,7 @@ from coord.client.history.window import read_turn
 from coord.client.mailboxes.types import MAILBOX_LABEL, MAILBOX_SIGNAL, SUBSCRIPTION, TOPIC_PREFIX
 from coord.client.runs.entries import note_of
 from coord.web.dashboard import explain
+from coord.web.dashboard.label_syntax import labels_text
 from coord.web.dashboard.pages.topics import dead_letter_previews, message_previews
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.recorded import BRIEFLY_MS, if_available
@@ -97,7 +98,7 @@ async def mailbox_page(visit: Visit) -> dict[str, object]:
         "facts_of": facts_of,
         "cost": total.price,
         "cost_note": total.note,
-        "cost_url": visit.url("cost", by="task", label=f"{MAILBOX_LABEL}={name}"),
+        "cost_url": visit.url("cost", by="task", label=labels_text({MAILBOX_LABEL: name})),
         "unread": await message_previews(visit, topic.name, _SHOWN_MESSAGES) if info.unread else [],
         "dead_letters": await optional(dead) or [],
     }

@@ -6,7 +6,9 @@ import re
 from contextlib import aclosing
 from typing import Final
 
-from coord.client import Task, TaskFilter
+from starlette.responses import RedirectResponse, Response
+
+from coord.client import InvalidArgumentError, Task
 from coord.client.diagnosis.latest import check_latest, may_take_fix, move_parked
 from coord.client.diagnosis.releases import is_pinned
 from coord.client.tasks.paid_steps import find_paid_steps, paid_text, paid_total
@@ -24,6 +26,8 @@ from coord.client.tasks.parked import (
 from coord.common.causes import NOT_CAUSED_BY_CODE
 from coord.web.dashboard import formats
 from coord.web.dashboard.reading import optional
+from coord.web.dashboard.rendering import HEADERS
+from coord.web.dashboard.run_filter import PERIODS, RunFilter, form_filter, refused
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
 
@@ -37,12 +41,19 @@ _REVIEWED_TASK: Final = re.compile(r"(t[0-9]{1,20}):([0-9]{1,9})")
 
 @section.page("parked", title="Parked tasks", nav="runs", refresh_ms=0)
 async def parked(visit: Visit) -> dict[str, object]:
-    tasks = await _find(visit, LISTED + 1)
+    where, tasks = form_filter(visit, visit.now_ms), list[Task]()
+    try:
+        if not where.problem:
+            tasks = await _find(visit, where, LISTED + 1)
+    except InvalidArgumentError as error:
+        where = refused(where, error)
     rows = [(one, blocked_by(one), reason_text(one), is_resolvable(one)) for one in tasks]
     return {
         "rows": rows[:LISTED],
         "more": len(rows) > LISTED,
-        "where": _filter(visit),
+        "where": where,
+        "invalid": where.problem,
+        "periods": PERIODS,
         "movable": [one.task_id for one in tasks[:LISTED] if may_take_fix(one)],
     }
 
@@ -58,11 +69,14 @@ async def retry_latest(visit: Visit) -> str:
 
 
 @section.page("resolve", title="Resolve", nav="runs", refresh_ms=0)
-async def review(visit: Visit) -> dict[str, object]:
+async def review(visit: Visit) -> dict[str, object] | Response:
     if task_id := visit.text("id"):
         task_ids = [task_id]
+    elif (where := form_filter(visit, visit.now_ms)).problem:  # that page shows it in the form
+        return RedirectResponse(visit.url("parked", **where.fields), 303, HEADERS)
     else:
-        task_ids = [one.task_id for one in await _find(visit, REVIEWED + 1, resolvable=True)]
+        found = await _find(visit, where, REVIEWED + 1, resolvable=True)
+        task_ids = [one.task_id for one in found]
     changes, excluded = await for_each(task_ids[:REVIEWED], visit.client.tasks.preview_resolve)
     groups, paid = alike(changes), await find_paid_steps(visit.client, changes)
     first = None
@@ -114,13 +128,13 @@ async def resolve(visit: Visit) -> Done:
     return Done(message, one_task if len(notes) == 1 else visit.url("parked"))
 
 
-def _filter(visit: Visit) -> TaskFilter:
-    return TaskFilter(queue=visit.text("queue"), type=visit.text("type"))
-
-
-async def _find(visit: Visit, limit: int, *, resolvable: bool = False) -> list[Task]:
+async def _find(
+    visit: Visit, where: RunFilter, limit: int, *, resolvable: bool = False
+) -> list[Task]:
+    if where.kind != "tasks":
+        raise BadInput("Only tasks can be parked.")
     found: list[Task] = []
-    async with aclosing(parked_tasks(visit.client, _filter(visit), tried=resolvable)) as tasks:
+    async with aclosing(parked_tasks(visit.client, where.of_tasks, tried=resolvable)) as tasks:
         async for task in tasks:
             if not resolvable or is_resolvable(task) or not task.parked:  # a worker is trying it
                 found.append(task)

@@ -5,12 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from coord.client import HistoryGap, NotFoundError, PermissionDeniedError, Workflow, WorkflowState
+from coord.client import (
+    HistoryGap,
+    InvalidArgumentError,
+    NotFoundError,
+    PermissionDeniedError,
+    Workflow,
+)
 from coord.client.tasks.awaited import Wait, wait_of
-from coord.client.tasks.listing import summarize_history, summarize_tasks
+from coord.client.tasks.listing import Summary, summarize_history, summarize_tasks
 from coord.client.tasks.parked import reason_text
 from coord.pb.history_pb2 import ListRunsRequest
-from coord.web.dashboard.run_filter import PERIODS, RunFilter, run_filter
+from coord.web.dashboard.run_filter import PERIODS, RunFilter, form_filter, refused
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.summaries import brief
 from coord.web.dashboard.visit import BadInput, Visit
@@ -18,7 +24,7 @@ from coord.web.dashboard.visit import BadInput, Visit
 section = Section()
 
 PAGE_ROWS: Final = 50
-_SEARCHED_WORKFLOWS: Final = 500
+_MAX_REQUESTS: Final = 20  # for one page of a filtered list; each examines about 50,000 tasks
 _SEARCH_REFRESH_MS: Final = 10_000
 _HISTORY_ONLY: Final = ("workflow", "parent")
 
@@ -50,14 +56,17 @@ class _Listing(NamedTuple):
 
 @section.page("runs", title="Runs")
 async def runs(visit: Visit) -> dict[str, object]:
-    where, in_history = run_filter(visit, visit.now_ms), bool(visit.text("history"))
+    where, in_history = form_filter(visit, visit.now_ms), bool(visit.text("history"))
     of_parents = {name: visit.text(name) for name in _HISTORY_ONLY if visit.text(name)}
     if of_parents and not in_history:
         raise BadInput("Only the history can be filtered by workflow or parent.")
     source = _history if in_history else _tasks if where.kind == "tasks" else _workflows
     listing, problem = _Listing(()), ""
     try:
-        listing = await source(visit, where)
+        if not where.problem:
+            listing = await source(visit, where)
+    except InvalidArgumentError as error:
+        where = refused(where, error)
     except (NotFoundError, PermissionDeniedError) as error:
         problem = str(error)  # the filter stays on the page, since another one may work
     is_costly = in_history or where.fields.keys() - {"queue", "state"}
@@ -72,7 +81,8 @@ async def runs(visit: Visit) -> dict[str, object]:
         "is_short": len(listing.rows) < PAGE_ROWS,
         "states": [name for name, one in where.states.items() if one.finished or not in_history],
         "periods": PERIODS,
-        "refresh_ms": _SEARCH_REFRESH_MS if is_costly else 3_000,
+        "invalid": where.problem,
+        "refresh_ms": 0 if where.problem else _SEARCH_REFRESH_MS if is_costly else 3_000,
     }
 
 
@@ -87,9 +97,14 @@ def _wants_roots(visit: Visit, where: RunFilter) -> bool:
 
 async def _tasks(visit: Visit, where: RunFilter) -> _Listing:
     roots, before = _wants_roots(visit, where), visit.text("before")
-    page = await summarize_tasks(
-        visit.client, where.of_tasks, roots=roots, limit=PAGE_ROWS, before=before
-    )
+    found = list[Summary]()
+    for _ in range(_MAX_REQUESTS if where.fields else 1):
+        some, before = await summarize_tasks(
+            visit.client, where.of_tasks, roots=roots, limit=PAGE_ROWS - len(found), before=before
+        )
+        found += some
+        if not before or len(found) == PAGE_ROWS:
+            break
     rows = [
         _Row(
             task.task_id,
@@ -107,28 +122,17 @@ async def _tasks(visit: Visit, where: RunFilter) -> _Listing:
             key=task.idempotency_key,
             wait=None if task.parked else wait_of(awaited),
         )
-        for task, preview, awaited in page.rows
+        for task, preview, awaited in found
     ]
-    return _Listing(rows, page.next_before)
+    return _Listing(rows, before)
 
 
 async def _workflows(visit: Visit, where: RunFilter) -> _Listing:
-    """List workflows. The cluster has no index of errors, so those are searched here."""
-    wanted, error = where.of_workflows, where.error.casefold()
-    limit = _SEARCHED_WORKFLOWS if error else PAGE_ROWS
-    seen = await visit.client.workflows.list(
-        wanted.name,
-        wanted.states[0] if wanted.states else WorkflowState.UNKNOWN,
-        attributes=wanted.attributes,
-        limit=limit + 1,
-        before=visit.number("before") or 0,
+    found = await visit.client.workflows.list(
+        where=where.of_workflows, limit=PAGE_ROWS + 1, before=visit.number("before") or 0
     )
-    recent = [one for one in seen if one.started_unix_ms >= where.since_unix_ms]
-    found = [one for one in recent[:limit] if error in one.error.casefold()]
     rows = [_workflow_row(one) for one in found[:PAGE_ROWS]]
-    if len(found) > PAGE_ROWS:
-        return _Listing(rows, found[PAGE_ROWS - 1].create_revision)
-    return _Listing(rows, recent[limit - 1].create_revision if len(recent) > limit else "")
+    return _Listing(rows, found[PAGE_ROWS - 1].create_revision if len(found) > PAGE_ROWS else "")
 
 
 def _whereabouts(workflow_id: str, worker: str = "") -> str:

@@ -8,6 +8,7 @@ from typing import Final
 from coord.client import PermissionDeniedError, TaskSpec
 from coord.client.schedules.types import OVERLAPS, SCHEDULE_LABEL
 from coord.web.dashboard.formats import counted
+from coord.web.dashboard.label_syntax import labels_text
 from coord.web.dashboard.reading import PAGE_ROWS, optional
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.settings_form import duration_in
@@ -42,10 +43,11 @@ async def schedules(visit: Visit) -> dict[str, object]:
 @section.page("schedule", title="Schedule", nav="schedules", refresh_ms=5_000)
 async def schedule(visit: Visit) -> dict[str, object]:
     found = await visit.client.schedules.get(visit.required("name"))
+    label = labels_text({SCHEDULE_LABEL: found.name})
     if found.task is None:
-        runs = visit.url("runs", kind="workflows", label=f'{SCHEDULE_LABEL}="{found.name}"')
+        runs = visit.url("runs", kind="workflows", label=label)
     else:
-        runs = visit.url("runs", queue=found.task.queue, label=f"{SCHEDULE_LABEL}={found.name}")
+        runs = visit.url("runs", queue=found.task.queue, label=label)
     return {"title": found.name, "schedule": found, "tones": _TONES, "runs_url": runs}
 
 

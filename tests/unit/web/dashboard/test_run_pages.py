@@ -62,7 +62,6 @@ async def test_runs_are_filtered_and_paged_by_the_url(monkeypatch: pytest.Monkey
 @pytest.mark.slow
 async def test_workflows_are_filtered_and_paged(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runs, "PAGE_ROWS", 1)
-    monkeypatch.setattr(runs, "_SEARCHED_WORKFLOWS", 2)
     async with dashboard() as d:
         for n in range(3):
             await d.cluster.client.workflows.start(
@@ -73,9 +72,7 @@ async def test_workflows_are_filtered_and_paged(monkeypatch: pytest.MonkeyPatch)
         newest = await d.get("runs", kind="workflows")
         assert ids_in(newest) + ids_in(await d.get(newest.link("Next page"))) == ["t2", "t1"]
         assert ids_in(await d.get("runs", kind="workflows", label="n=1")) == ["t1"]
-        search = await d.get("runs", kind="workflows", error="EXPIRED")
-        assert "No match among the newest" in search.text
-        assert ids_in(await d.get(search.link("Next page"))) == ["t0"]
+        assert ids_in(await d.get("runs", kind="workflows", error="EXPIRED")) == ["t0"]
         assert ids_in(await d.get("runs", kind="workflows", history=1)) == ["t0"]
         assert (await d.get("find", id=" t1 ")).texts("h1") == ["order"]
 

@@ -4,19 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from coord.core.base.access import Thing
+from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Caller
 from coord.core.base.paging import page_limit
 from coord.core.journal.approvals import Request
 from coord.core.journal.queries import read_journal
 from coord.core.state import State
+from coord.core.tasks.errors import queue_not_found
 from coord.core.tasks.records import Task
 from coord.core.waits.errors import obstacle_text
-from coord.core.waits.queries import Filter, obstacle, pending_page
+from coord.core.waits.queries import Wanted, obstacle, pending_page
 from coord.node.rpc.call import Call, Method, read_method
 from coord.node.rpc.needs import queues_of, reads
 from coord.node.rpc.paging import MAX_PAGE_BYTES
 from coord.node.rpc.services.context import Backend, checked
+from coord.node.rpc.services.filters import task_filter
 from coord.pb import wait_pb2 as pb
 
 # Without a task, the right to read any queue is enough, and the list omits the other queues.
@@ -36,20 +38,24 @@ class ApprovalService:
     async def pending(self, call: Call) -> bytes:
         """Return a page of the pending requests."""
         request, backend = call.parse(pb.ListTaskApprovalsRequest), self._backend
+        where = task_filter(call.namespace, request, request)
         state = await backend.read(call, answer_bytes=MAX_PAGE_BYTES)
         if request.task_id:
             checked(read_journal(state, request.task_id, namespace=call.namespace))
         caller = backend.rules.caller(call)
+        queue = call.namespace, request.queue
+        may_know = caller is None or caller.may(Verb.READ, Thing.QUEUE, queue)
+        if request.queue and may_know and queue not in state.queues:
+            checked(queue_not_found(request.queue))
         found, cursor = pending_page(
             state,
-            call.namespace,
             caller,
-            Filter(request.task_id, request.type, request.decidable),
+            Wanted(where.matches_task, request.task_id, request.decidable),
             page_limit(state.limits, request.limit),
             (request.next_revision, request.next_entry) if request.next_revision else None,
         )
         response = pb.ListTaskApprovalsResponse(
-            pending=[_message(state, caller, *one) for one in found]
+            pending=[_message(state, caller, *one) for one in found], filtered=True
         )
         response.next_revision, response.next_entry = cursor or (0, 0)
         return backend.show(response)

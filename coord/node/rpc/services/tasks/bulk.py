@@ -8,15 +8,12 @@ from typing import Final
 
 from coord.core.base.access import ALL_NAMES, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
-    check_labels,
     check_range,
-    check_utf8_size,
     too_large,
     validate_name,
 )
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import DEFAULT_LIST_ITEMS
-from coord.core.base.request import labels_of
 from coord.core.bulk.queries import Search, next_tasks, next_workflows
 from coord.core.bulk.rules import (
     TASK_STATES,
@@ -30,7 +27,7 @@ from coord.core.tasks.errors import queue_not_found
 from coord.node.codec.tasks.bulk import MAX_STATES
 from coord.node.rpc.call import Call, Method, read_method
 from coord.node.rpc.services.context import Backend, checked
-from coord.node.rpc.services.workflows.service import attributes_wanted, ranges_wanted
+from coord.node.rpc.services.filters import task_filter, workflow_filter
 from coord.node.runtime import errors
 from coord.pb import bulk_pb2 as pb
 
@@ -114,38 +111,20 @@ def _search_in(request: pb.BulkFindRequest, namespace: str) -> Search:
     if not is_tasks and not request.HasField("workflows"):
         raise errors.invalid("set either tasks or workflows", "filter")
     states = tasks.states if is_tasks else workflows.states
-    for field, count, most in (
-        ("ids", len(request.ids), LIMITS.max_batch_items),
-        ("states", len(states), MAX_STATES),
-        ("labels", len(tasks.labels), LIMITS.max_labels),
-    ):
-        if count > most:
-            checked(too_large(field, count, most, "items"))
-    of, labels = TASK_STATES if is_tasks else WORKFLOW_STATES, dict(tasks.labels)
+    if len(states) > MAX_STATES:
+        checked(too_large("states", len(states), MAX_STATES, "items"))
+    of = TASK_STATES if is_tasks else WORKFLOW_STATES
     priority = request.priority if request.HasField("priority") else None
     checked(
         check_states(request.action, states, of)
         or check_new_priority(request.action, priority)
         or check_range("limit", request.limit, 0, LIMITS.max_batch_items)
-        or check_utf8_size("error", request.error, LIMITS.max_note_bytes)
         or validate_name("queue", tasks.queue, empty_allowed=True)
-        or validate_name("type", tasks.type, empty_allowed=True)
         or validate_name("name", workflows.name, empty_allowed=True)
-        or check_labels(labels)
     )
-    return Search(
-        action=request.action,
-        namespace=namespace,
-        revision=0,
-        states=wanted_states(request.action, states, of),
-        name=tasks.queue or workflows.name,
-        error=request.error.casefold(),
-        since_unix_ms=request.since_unix_ms,
-        until_unix_ms=request.until_unix_ms,
-        ids=tuple(request.ids),
-        type=tasks.type,
-        labels=labels_of(labels),
-        attributes=attributes_wanted(workflows),
-        ranges=ranges_wanted(workflows),
-        priority=priority,
-    )
+    if is_tasks:
+        where = task_filter(namespace, request, tasks)
+    else:
+        where = workflow_filter(namespace, request, workflows)
+    where = where._replace(states=wanted_states(request.action, states, of))
+    return Search(request.action, where, 0, priority)

@@ -2,74 +2,79 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from typing import Final
 
 from coord.core.auth.grants import Grants
-from coord.core.base.paging import STEP_ROWS, Step, page_limit
+from coord.core.base.paging import Step, page_limit
 from coord.core.base.values import Value
-from coord.core.children.roots import root_step
 from coord.core.explain.brief import awaited_by
-from coord.core.tasks.causes import error_text
+from coord.core.search.filters import Filter
+from coord.core.search.steps import find_tasks
 from coord.core.tasks.parking import is_kept_from_workers, parked_reason
 from coord.core.tasks.queries import task_info as info_of
-from coord.core.tasks.queries import task_step
 from coord.core.tasks.records import Task, serial_of, task_id_of
 from coord.core.tasks.states import TaskState
 from coord.node.rpc.paging import page_of
 from coord.node.rpc.services.context import Backend
+from coord.node.rpc.services.filters import task_filter
 from coord.node.rpc.services.previews import MAX_PREVIEWS, previews
 from coord.node.rpc.services.tasks.messages import task_info
 from coord.node.rpc.value_reads import ValueReader
+from coord.node.runtime import errors
 from coord.pb import task_pb2 as pb
 
-MAX_STEPS: Final = 25
-"""A request gives up after this many steps, each of which examines at most STEP_ROWS tasks."""
-_ROOT_STEPS: Final = 5  # which examine as many
+MAX_STEPS: Final = 100
+"""A request ends after this many steps, and its response says where the search continues."""
+_ROOT_STEPS: Final = 20  # each of which may also pass many children
+_IN_BOTH: Final = ("type", "labels", "error", "since_unix_ms")
+
+
+def listing_filter(namespace: str, request: pb.ListTasksRequest) -> Filter:
+    """Return the filter of a request, with the conditions that its `search` may hold instead.
+    Raises CallError if it is invalid."""
+    merged, search = request, request.search
+    if given := {name: value for name in _IN_BOTH if (value := getattr(search, name))}:
+        for name in given:
+            if getattr(request, name):
+                raise errors.invalid(f"set either {name} or search.{name}, not both", name)
+        merged = pb.ListTasksRequest(**given)
+        merged.MergeFrom(request)
+    return task_filter(namespace, merged, merged)._replace(searches_parked_reason=search.parked)
 
 
 async def search_tasks(
     backend: Backend,
     request: pb.ListTasksRequest,
-    states: Collection[TaskState],
-    namespace: str,
+    where: Filter,
     reader: ValueReader,
     caller: Grants | None,
 ) -> pb.ListTasksResponse:
     """Return one page of a search."""
-    search, error = request.search, request.search.error.casefold()
-    kind, labels, since_ms = search.type, set(search.labels.items()), search.since_unix_ms
+    search = request.search
     parked, release, waited_ms = search.parked, search.release, search.cleanups_waited_ms
-    is_selective = bool(kind or labels or error or since_ms or parked or release or waited_ms)
     steps, gave_up_at = 0, 0
-    max_steps = MAX_STEPS if not request.roots else _ROOT_STEPS if is_selective else 1
     live, recorded = dict[int, Value](), dict[int, int]()  # see `previews`
 
     def matches(task: Task) -> bool:
         return (
-            (not kind or task.type == kind)
-            and task.submitted_wall_ms >= since_ms
-            and (not parked or bool(parked_reason(task)) or (search.tried and _is_tried(task)))
+            (not parked or bool(parked_reason(task)) or (search.tried and _is_tried(task)))
             and (not release or (task.release == release and task.state is not TaskState.COMPLETED))
             and (not waited_ms or _delays_cleanups(backend, task, waited_ms))
-            and (not labels or labels.issubset(task.labels))
-            and (not error or error in error_text(task).casefold())
         )
+
+    also = matches if parked or release or waited_ms else None
+    is_selective = also is not None or not where.is_indexed
+    max_steps = MAX_STEPS if not request.roots else _ROOT_STEPS if is_selective else 1
 
     def step(count: int, before: int) -> Step:
         nonlocal steps, gave_up_at
-        state, rows = backend.state, STEP_ROWS if is_selective else count
-        if request.roots:
-            queue = namespace, request.queue
-            seen = root_step(state, queue, states, rows, before, caller, reverse=True)
-        else:
-            seen = task_step(state, request.queue, states, rows, before, namespace, reverse=True)
-        found = tuple([serial for serial in seen.found if matches(state.tasks[serial])])
-        if len(found) > count:
-            return Step(found[:count], found[count - 1], False)
-        steps += len(found) < count or not request.roots
+        state, roots = backend.state, request.roots
+        seen = find_tasks(
+            state, where, count, before, reverse=True, roots=roots, caller=caller, also=also
+        )
+        steps += len(seen.found) < count
         gave_up_at = seen.after if steps >= max_steps and not seen.done else 0
-        return Step(found, seen.after, seen.done or bool(gave_up_at))
+        return Step(seen.found, seen.after, seen.done or bool(gave_up_at))
 
     def show(serial: int) -> pb.TaskInfo:
         state, now_ms = backend.state, backend.clock.now_ms()
@@ -96,7 +101,7 @@ async def search_tasks(
     last = page.items[-1].create_revision if page.more else gave_up_at
     next_id = task_id_of(last) if last else ""
     return pb.ListTasksResponse(
-        tasks=page.items, more=bool(last), next_task_id=next_id, roots=request.roots
+        tasks=page.items, more=bool(last), next_task_id=next_id, roots=request.roots, filtered=True
     )
 
 

@@ -14,18 +14,17 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.paging import Step, page_limit
 from coord.core.base.replies import OUTDATED
 from coord.core.base.values import size_of
-from coord.core.children.roots import root_step
 from coord.core.explain import queues
 from coord.core.explain.blockers import workers_of
 from coord.core.explain.relatives import relatives_of
 from coord.core.explain.task import explain_task
+from coord.core.search.steps import find_tasks
 from coord.core.tasks import queries
 from coord.core.tasks.commands.claim import claim_size
 from coord.core.tasks.commands.reports import HeartbeatTasks
 from coord.core.tasks.commands.submit import SubmitTasks
-from coord.core.tasks.queries import queue_step, task_step
+from coord.core.tasks.queries import queue_step
 from coord.core.tasks.records import serial_of, task_id_of
-from coord.core.tasks.states import TaskState
 from coord.node.codec.tasks.commands import TaskKind
 from coord.node.codec.workflows.inputs import input_shown
 from coord.node.rpc.call import Call, Handler, Method, read_method
@@ -43,7 +42,7 @@ from coord.node.rpc.services.tasks.messages import (
 )
 from coord.node.rpc.services.tasks.payloads import PayloadReader
 from coord.node.rpc.services.tasks.queue_summary import summarize_queues
-from coord.node.rpc.services.tasks.search import search_tasks
+from coord.node.rpc.services.tasks.search import listing_filter, search_tasks
 from coord.node.rpc.services.tasks.waits import TaskWaits
 from coord.node.rpc.value_reads import ValueReader
 from coord.node.runtime import errors
@@ -185,11 +184,8 @@ class TaskService:
     async def list_tasks(self, call: Call) -> bytes:
         """Tasks in order of submission, a page at a time."""
         request = call.parse(pb.ListTasksRequest)
-        try:
-            states = [TaskState(one) for one in request.states]
-        except ValueError as error:
-            raise errors.invalid(f"states: {error}", "states") from error
         backend, namespace = self._backend, call.namespace
+        where = listing_filter(namespace, request)
         state = await backend.read(call, answer_bytes=MAX_PAGE_BYTES + MAX_TASK_BYTES)
         after = checked(
             queries.task_page_start(state, request.queue, request.after_task_id, namespace)
@@ -197,14 +193,11 @@ class TaskService:
 
         reader, caller = ValueReader(backend.values, call), backend.rules.caller(call)
         if request.HasField("search"):
-            found = await search_tasks(backend, request, states, namespace, reader, caller)
+            found = await search_tasks(backend, request, where, reader, caller)
             return backend.show(found)
 
         def step(count: int, last: int) -> Step:
-            if request.roots:
-                queue = namespace, request.queue
-                return root_step(backend.state, queue, states, count, last, caller)
-            return task_step(backend.state, request.queue, states, count, last, namespace)
+            return find_tasks(backend.state, where, count, last, roots=request.roots, caller=caller)
 
         def show(serial: int) -> pb.TaskInfo:
             info = queries.task_info(
@@ -216,7 +209,9 @@ class TaskService:
             return shown
 
         page = await page_of(step, show, page_limit(state.limits, request.limit), after, reader)
-        response = pb.ListTasksResponse(tasks=page.items, more=page.more, roots=request.roots)
+        response = pb.ListTasksResponse(
+            tasks=page.items, more=page.more, roots=request.roots, filtered=True
+        )
         return backend.show(response)
 
     async def explain(self, call: Call) -> bytes:

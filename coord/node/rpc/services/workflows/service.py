@@ -9,28 +9,26 @@ from typing import Any, Final
 
 from coord.core.auth.authorize import valid_grants
 from coord.core.base.access import Need, Needs, Span, Spans, Thing, Verb
-from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.base.values import MAX_READ_BYTES, Read, inline_only
 from coord.core.explain.workflow import explain_workflow
+from coord.core.search.steps import find_workflows
 from coord.core.state import State
 from coord.core.tasks.commands.shared import span_of_task
 from coord.core.tasks.queries import check_held
 from coord.core.workflows.data.inputs import works_on
 from coord.core.workflows.data.reading import too_much_to_read
-from coord.core.workflows.definitions.validation import check_attributes
 from coord.core.workflows.operations.common import span_of_definition, span_of_workflow
 from coord.core.workflows.operations.fork import ForkWorkflow, read_by_fork
 from coord.core.workflows.queries import views
-from coord.core.workflows.state.records import Facts, WorkflowState
-from coord.core.workflows.state.search_index import Between, Ranges
-from coord.node.codec.errors import CodecError
+from coord.core.workflows.state.tables import flow_tables
 from coord.node.codec.workflows.commands import WorkflowKind
-from coord.node.codec.workflows.definitions import facts_in, value_in
 from coord.node.codec.workflows.inputs import check_results
 from coord.node.rpc.call import Call, Handler, Method, read_method
 from coord.node.rpc.needs import named, reads
+from coord.node.rpc.paging import page_of
 from coord.node.rpc.services.context import Backend, accepted, checked
+from coord.node.rpc.services.filters import workflow_filter
 from coord.node.rpc.services.workflows.approvals import listed_definitions, pending_page
 from coord.node.rpc.services.workflows.messages import (
     MAX_WORKFLOW_BYTES,
@@ -49,7 +47,6 @@ from coord.node.rpc.services.workflows.waits import WorkflowWaits
 from coord.node.rpc.status import refusal
 from coord.node.runtime import errors
 from coord.pb import workflow_pb2 as pb
-from coord.pb.bulk_pb2 import WorkflowFilter
 
 _PATH: Final = "/coord.v1.Workflows/"
 _CHECKED: Final = {
@@ -209,32 +206,25 @@ class WorkflowService:
     async def list_workflows(self, call: Call) -> bytes:
         """Return workflows, newest first, a page at a time."""
         request, backend = call.parse(pb.ListWorkflowsRequest), self._backend
-        wanted = _state_wanted(request.state)
-        attributes, ranges = attributes_wanted(request), ranges_wanted(request)
+        where = workflow_filter(call.namespace, request, request)
         state = await backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
-        limit, before = _page(state, request.limit), request.before_revision
-        found: list[views.WorkflowInfo] = []
-        while True:
-            some, before = views.list_workflows(
-                backend.state,
-                request.name,
-                wanted,
-                attributes,
-                limit - len(found),
-                before,
-                call.namespace,
-                ranges,
-            )
-            found += some
-            if not before or len(found) == limit:
-                break
-            await asyncio.sleep(0)  # a step looks at a bounded number of workflows
-        page, more = fitting((workflow_message(one, inline_only) for one in found), before > 0)
+
+        def show(serial: int) -> pb.WorkflowInfo:
+            workflow = flow_tables(backend.state).workflows[serial]
+            info = views.workflow_info(backend.state, workflow, bare=True)
+            return workflow_message(info, inline_only)
+
+        page, more = await page_of(
+            lambda count, before: find_workflows(backend.state, where, count, before, reverse=True),
+            show,
+            _page(state, request.limit),
+            request.before_revision or state.revision + 1,
+        )
         for count, message in enumerate(page, 1):
             show_stuck(backend.state, message)
             if count % _EXAMINED_AT_ONCE == 0:
                 await asyncio.sleep(0)
-        return backend.show(pb.ListWorkflowsResponse(workflows=page, more=more))
+        return backend.show(pb.ListWorkflowsResponse(workflows=page, more=more, filtered=True))
 
     async def list_approvals(self, call: Call) -> bytes:
         """Return the nodes that wait for a person, a page at a time."""
@@ -290,41 +280,3 @@ class WorkflowService:
 def _page(state: State, limit: int) -> int:
     """Return the number of items in a page: few enough to find them at once."""
     return min(page_limit(state.limits, limit), _MAX_PAGE_ITEMS)
-
-
-def _state_wanted(number: int) -> int:
-    """Return a state to look for, or 0. Raises CallError if there is no such state."""
-    if number and number not in {int(one) for one in WorkflowState}:
-        names = ", ".join(one.name for one in WorkflowState)
-        raise errors.invalid(f"state is {number}; it must be one of {names}", "state")
-    return number
-
-
-def ranges_wanted(request: pb.ListWorkflowsRequest | WorkflowFilter) -> Ranges:
-    """Return the ranges to look in. Raises CallError for one that is none."""
-    if len(request.ranges) > LIMITS.max_facts:
-        raise errors.invalid(f"ranges has more than {LIMITS.max_facts} items", "ranges")
-    return tuple([(name, _range(name, request.ranges[name])) for name in sorted(request.ranges)])
-
-
-def _range(name: str, wanted: pb.FactRange) -> Between:
-    low, high = value_in(wanted.low), value_in(wanted.high)
-    given = [value for value in (low, high) if value is not None]
-    checked(check_attributes("ranges", tuple([(name, value) for value in given])))
-    kinds = {type(value) for value in given}
-    if kinds == {int}:
-        return Between(int, low, high)
-    if kinds == {str}:
-        return Between(str, low, high)
-    why = "a range must have one or two bounds, either integers or strings"
-    raise errors.invalid(f"ranges[{name!a}]: {why}", "ranges")
-
-
-def attributes_wanted(request: pb.ListWorkflowsRequest | WorkflowFilter) -> Facts:
-    """Return the attributes to look for. Raises CallError if no workflow could have them."""
-    try:
-        attributes = facts_in(request.attributes)
-    except CodecError as error:
-        raise errors.invalid(str(error), "attributes") from error
-    checked(check_attributes("attributes", attributes))
-    return attributes

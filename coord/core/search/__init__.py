@@ -1,0 +1,1 @@
+"""Finding tasks and workflows by a filter, for listings and bulk actions."""
