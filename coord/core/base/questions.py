@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from coord.common.records import NamedTuple
@@ -58,6 +59,13 @@ class Questions:
         """Return the next owner in the same namespace that has a pending question, if any."""
         following = next(self._pending.between((*owner, _NEVER + 1, 0, 0)), None)
         return following[:2] if following and following[0] == owner[0] else None
+
+    def runs(self, owner: Name, before: int) -> Iterator[int]:
+        """Yield the serials of an owner's runs that have a pending question without a deadline,
+        newest first. Unless `before` is 0, they are smaller than that."""
+        low, serial = (*owner, _NEVER, 0, 0), before or _NEVER
+        while key := next(self._pending.between(low, (*low[:3], serial, 0), reverse=True), None):
+            yield (serial := key[3])
 
     def pending(self, now_ms: int) -> set[tuple[int, int]]:
         """Return the serial and number of every question that counts, for checks."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from heapq import merge
 from itertools import islice
 from typing import Final
 
@@ -357,7 +356,6 @@ def _why_task(
     return None if isinstance(found, Rejected) else (found.summary, (), Lead(task_id))
 
 
-_LIVE: Final = (WorkflowState.RUNNING, WorkflowState.PAUSED)
 _LATEST: Final = 8  # tasks of one map
 _LOOKED_AT: Final = 2_000  # nodes in one step of a listing
 _LOOKED_AT_IF_STUCK: Final = 200  # nodes and tasks of one workflow with its children
@@ -394,10 +392,9 @@ def pending_step(
     person, each with the cursor after it, and where to continue; None at the end."""
     tables = flow_tables(state)
     before = start.serial and start.serial + 1
-    states = [tables.attributes.find(namespace, name, int(one), (), before) for one in _LIVE]
     found: list[tuple[Cursor, Pending]] = []
     looks = 0
-    for serial in merge(*states, reverse=True):
+    for serial in tables.questions.runs((namespace, name), before):
         workflow, first = tables.workflows[serial], start.place if serial == start.serial else 0
         for key in tables.nodes.keys_between((serial, first), (serial + 1, 0)):
             if looks >= _LOOKED_AT:

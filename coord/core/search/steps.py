@@ -9,6 +9,7 @@ from typing import Final
 
 from coord.core.auth.grants import Grants
 from coord.core.base.paging import Step
+from coord.core.base.sorted_keys import SortedKeys
 from coord.core.children.roots import root_step
 from coord.core.search.filters import Filter
 from coord.core.state import State
@@ -33,11 +34,13 @@ def find_tasks(
     *,
     reverse: bool = False,
     roots: bool = False,
+    parked: bool = False,
     caller: Grants | None = None,
     also: Callable[[Task], bool] | None = None,
 ) -> Step:
     """Return the serials of up to `count` matching tasks after `after`, in submission order or its
-    reverse. `roots` and `caller` are as in `root_step`, and `also` is a further condition."""
+    reverse. `roots` and `caller` are as in `root_step`, and `also` is a further condition.
+    `parked` promises that only parked tasks meet it."""
     rows = min(count, SEARCHED_ROWS) if where.is_indexed and also is None else SEARCHED_ROWS
     states = [TaskState(one) for one in sorted(where.states)]
     if roots:
@@ -46,6 +49,10 @@ def find_tasks(
     elif where.ids:
         serials = [one for one in map(serial_of, where.ids) if one in state.tasks]
         seen = _listed(serials, rows, after, reverse=reverse)
+    elif parked:
+        seen = _first(_in_index(state.task_tables.parked, where, after, reverse), rows, after)
+    elif states == [TaskState.DEAD] and not where.name:  # however many queues there are
+        seen = _first(_in_index(state.task_tables.dead, where, after, reverse), rows, after)
     else:
         seen = task_step(state, where.name, states, rows, after, where.namespace, reverse)
     found: list[int] = []
@@ -84,6 +91,15 @@ def find_workflows(
             if len(found) == count:
                 return _cut(seen, found, workflow.serial)
     return Step(tuple(found), seen.after, seen.done)
+
+
+def _in_index(
+    index: SortedKeys[tuple[str, int]], where: Filter, after: int, reverse: bool
+) -> Iterable[int]:
+    """Yield the serials after `after` from an index by namespace and serial."""
+    start, namespace = (where.namespace, after), where.namespace
+    low, high = ((namespace, 0), start) if reverse else (start, (namespace + "\0", 0))
+    return (serial for _, serial in index.between(low, high, (False, False), reverse))
 
 
 def _listed(serials: Iterable[int], rows: int, after: int, *, reverse: bool) -> Step:

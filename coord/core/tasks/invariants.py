@@ -48,6 +48,8 @@ def check(state: State) -> None:
             invariant(held, "session holds a claimed task", (session_id, serial))
     parked = [(one.queue[0], one.serial) for one in state.tasks.values() if parked_reason(one)]
     invariant(sorted(parked) == list(state.task_tables.parked), "index of parked tasks", parked)
+    dead = [(name[0], serial) for name, queue in state.queues.items() for serial in queue.dead]
+    invariant(sorted(dead) == list(state.task_tables.dead), "index of dead tasks", dead)
     _check_finished(state)
     _check_retries(state)
     _check_gangs(state)

@@ -63,6 +63,7 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
     _enter_all(ctx, tables, queues, tasks)
     for queue in tables.queues.values():
         queue.ready.restored()
+    tables.dead.update([(name[0], serial) for name, one in queues.items() for serial in one.dead])
     _rebuild_stones(ctx, tables)
     _restore_leases(tables, [task for task in tasks if task.lease])
 

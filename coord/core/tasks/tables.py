@@ -72,6 +72,7 @@ class TaskTables:
         "boards",
         "cache",
         "compact_after",
+        "dead",
         "declared",
         "elsewhere",
         "events",
@@ -162,6 +163,7 @@ class TaskTables:
         self.mail = Mail()
         self.live_waits = LiveWaits()
         self.parked: SortedKeys[tuple[str, int]] = SortedKeys()  # by namespace and serial
+        self.dead: SortedKeys[tuple[str, int]] = SortedKeys()  # likewise
         self.questions = Questions()  # see `coord.core.tasks.asking`
         # By queue and key: see `coord.core.tasks.queues.exclusion`.
         self.key_holders: dict[tuple[Name, str], tuple[int, ...]] = {}

@@ -253,6 +253,8 @@ def leave(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         sorted_index(queue, now_in).remove(task.serial)
         if now_in is SUSPENDED:
             tables.mail.resumed(task)
+        elif now_in is DEAD:
+            tables.dead.remove((task.queue[0], task.serial))
         if task.needs is not None and not task.finished:
             leave_keyed(ctx, queue, task)
 
@@ -372,6 +374,8 @@ def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
             _trim_arrivals(tables, queue)
     else:
         sorted_index(queue, now_in).add(task.serial)
+        if now_in is DEAD:
+            tables.dead.add((task.queue[0], task.serial))
     if tables.family.controls.orphans.rows.size and not task.finished:
         tables.family.controls.review(task.serial)  # its own orphans may resume
         if must_rest(tables, task):

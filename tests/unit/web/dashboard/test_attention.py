@@ -7,6 +7,7 @@ import pytest
 from agentnode import Agent, Context, Node, PermanentError
 from coord.client import Client, Rule, TaskFailedError, TaskSpec
 from coord.client.diagnosis.attention import count_attention
+from coord.node.rpc.services.tasks import search
 from tests.support.blobs import checked_state
 from tests.support.dashboard import Dashboard, dashboard
 from tests.support.parking import parked_run, worker
@@ -72,7 +73,7 @@ async def test_each_count_and_its_list_are_right_behind_a_backlog() -> None:
         stuck = await asking.start()
         await hold_mailbox(client)
         await client.mailboxes.send("unread", 1)
-        await client.tasks.submit_many([TaskSpec("backlog")] * 2_100)
+        await client.tasks.submit_many([TaskSpec(f"backlog{n % 70}") for n in range(2_100)])
         await d.cluster.advance(1)
         assert await counts(d) == {
             "Pending decisions": 4,
@@ -107,3 +108,15 @@ async def test_a_user_gets_only_counts_of_what_they_may_read() -> None:
             await auth.put_role(f"role{number}", Rule.parse(f"read {rule}"))
             await d.log_in_as(f"role{number}", user=f"user{number}")
             assert await counts(d) == {"Pending decisions": pending}
+
+
+async def test_one_step_of_a_search_reaches_dead_and_parked_tasks(monkeypatch) -> None:
+    monkeypatch.setattr(search, "MAX_STEPS", 1)
+    async with dashboard() as d, worker() as parking:
+        tasks = d.cluster.client.tasks
+        d.cluster.work(agent)
+        parked, dead = await parked_run(parking), await fail.submit()
+        await tasks.submit_many([TaskSpec(f"backlog{n % 70}") for n in range(2_100)])
+        await d.cluster.advance(1)
+        assert dead.task_id in (await d.get((await d.get("/")).link("Dead tasks"))).text
+        assert [one.task_id for one in (await tasks.search(parked=True)).tasks] == [parked]

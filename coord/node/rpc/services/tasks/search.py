@@ -70,7 +70,15 @@ async def search_tasks(
         nonlocal steps, gave_up_at
         state, roots = backend.state, request.roots
         seen = find_tasks(
-            state, where, count, before, reverse=True, roots=roots, caller=caller, also=also
+            state,
+            where,
+            count,
+            before,
+            reverse=True,
+            roots=roots,
+            parked=parked and not search.tried,
+            caller=caller,
+            also=also,
         )
         steps += len(seen.found) < count
         gave_up_at = seen.after if steps >= max_steps and not seen.done else 0
