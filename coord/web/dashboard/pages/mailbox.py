@@ -85,8 +85,10 @@ async def mailbox_page(visit: Visit) -> dict[str, object]:
     await asyncio.gather(*(_add_message(visit, by_id[turn.task_id], turn) for turn in turns))
     total = await read_total(client, topic.created_unix_ms, labels={MAILBOX_LABEL: name})
     dead = dead_letter_previews(visit, topic.name, SUBSCRIPTION, _SHOWN_MESSAGES)
+    held = await client.mailboxes.list(name, held=True, limit=1) if info.blocked else []
     return {
         "title": name,
+        "is_held": name in [one.name for one in held],
         "mailbox": info,
         "topic": topic.name,
         "agent": agent,

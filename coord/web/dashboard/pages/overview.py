@@ -68,22 +68,22 @@ _CONCERNS: Final = {
     "pending_decisions": _Concern(
         "Pending decisions", "waiting for an answer", "approvals", {"show": "all"}, "wait"
     ),
-    "parked_tasks": _Concern("Parked tasks", "need a fix or a decision", "parked", {}),
+    "parked_tasks": _Concern("Parked tasks", "waiting for a fix", "parked", {}),
     "dead_tasks": _Concern(
-        "Dead tasks", "run again only if retried", "runs", {"kind": "tasks", "state": "dead"}
+        "Dead tasks", "failed permanently", "runs", {"kind": "tasks", "state": "dead"}
     ),
     "failed_workflows": _Concern(
         "Failed workflows", "stopped by an error", "runs", {"kind": "workflows", "state": "failed"}
     ),
     "timed_out_workflows": _Concern(
         "Timed-out workflows",
-        "missed their deadline",
+        "stopped at the deadline",
         "runs",
         {"kind": "workflows", "state": str(WorkflowState.TIMED_OUT)},
         shows_zero=False,
     ),
     "held_mailboxes": _Concern(
-        "Held mailboxes", "deliver no messages", "mailboxes", {"show": "held"}
+        "Held mailboxes", "delivery has stopped", "mailboxes", {"show": "held"}
     ),
 }
 

@@ -82,6 +82,7 @@ async def test_each_count_and_its_list_are_right_behind_a_backlog() -> None:
             "Failed workflows": 1,
             "Held mailboxes": 1,
         }
+        assert "held" in (await d.get("mailbox", name="account/ann")).texts("span.badge")
         async with Client(namespace="other") as other:
             assert set((await count_attention(other)).values()) == {0}
 
