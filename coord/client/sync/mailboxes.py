@@ -173,15 +173,19 @@ class Mailboxes:
         self,
         prefix: str = "",
         *,
+        held: bool = False,
         limit: int | None = None,
         after: str = "",
         stale: Stale | None = None,
         timeout_ms: Duration | None = None,
     ) -> builtins.list[MailboxInfo]:
         """Return the mailboxes whose names start with `prefix` and come after `after`, sorted by
-        name."""
+        name. With `held`, return only those that deliver nothing until an operator handles their
+        dead letters."""
         return self._loop.run(
-            self._inner.list(prefix, limit=limit, after=after, stale=stale, timeout_ms=timeout_ms)
+            self._inner.list(
+                prefix, held=held, limit=limit, after=after, stale=stale, timeout_ms=timeout_ms
+            )
         )
 
     def delete(

@@ -50,7 +50,7 @@ def find_tasks(
         serials = [one for one in map(serial_of, where.ids) if one in state.tasks]
         seen = _listed(serials, rows, after, reverse=reverse)
     elif parked:
-        seen = _first(_in_index(state.task_tables.parked, where, after, reverse), rows, after)
+        seen = _first(_in_index(state.task_tables.parked_tasks, where, after, reverse), rows, after)
     elif states == [TaskState.DEAD] and not where.name:  # however many queues there are
         seen = _first(_in_index(state.task_tables.dead, where, after, reverse), rows, after)
     else:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from coord.common.records import NamedTuple
 from coord.core.base.context import Caller, Context
-from coord.core.base.questions import Question
+from coord.core.tasks.questions import Question
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import SUSPENDED
 from coord.core.tasks.tables import TaskTables

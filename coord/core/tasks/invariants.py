@@ -47,7 +47,9 @@ def check(state: State) -> None:
             held = serial in state.tasks and state.tasks[serial].lease is not None
             invariant(held, "session holds a claimed task", (session_id, serial))
     parked = [(one.queue[0], one.serial) for one in state.tasks.values() if parked_reason(one)]
-    invariant(sorted(parked) == list(state.task_tables.parked), "index of parked tasks", parked)
+    invariant(
+        sorted(parked) == list(state.task_tables.parked_tasks), "index of parked tasks", parked
+    )
     dead = [(name[0], serial) for name, queue in state.queues.items() for serial in queue.dead]
     invariant(sorted(dead) == list(state.task_tables.dead), "index of dead tasks", dead)
     _check_finished(state)

@@ -55,10 +55,10 @@ def parked_reason(task: Task) -> str:
 
 
 def index_parked(tables: TaskTables, task: Task) -> None:
-    """Update `TaskTables.parked` for a task that a worker has returned, now or earlier."""
+    """Update `TaskTables.parked_tasks` for a task that a worker has returned, now or earlier."""
     key, is_parked = (task.queue[0], task.serial), bool(parked_reason(task))
-    if is_parked != (key in tables.parked):
-        (tables.parked.add if is_parked else tables.parked.remove)(key)
+    if is_parked != (key in tables.parked_tasks):
+        (tables.parked_tasks.add if is_parked else tables.parked_tasks.remove)(key)
 
 
 def clear_return(tables: TaskTables, task: Task) -> None:
@@ -69,7 +69,8 @@ def clear_return(tables: TaskTables, task: Task) -> None:
 
 def parked_in(tables: TaskTables, namespace: str) -> int:
     """Return the number of parked tasks in a namespace."""
-    return tables.parked.rank((namespace + "\0", 0)) - tables.parked.rank((namespace, 0))
+    rank = tables.parked_tasks.rank
+    return rank((namespace + "\0", 0)) - rank((namespace, 0))
 
 
 def has_changed(task: Task) -> bool:

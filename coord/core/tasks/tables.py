@@ -10,7 +10,6 @@ from typing import Any, Final, TypeVar
 from coord.core.base.context import Context
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name
-from coord.core.base.questions import Questions
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.timers import Timers
@@ -31,6 +30,7 @@ from coord.core.tasks.live_waits import LiveWaits
 from coord.core.tasks.mail import Mail
 from coord.core.tasks.overlap import Schedules
 from coord.core.tasks.prefixes import OwnedPrefixes
+from coord.core.tasks.questions import Questions
 from coord.core.tasks.queues.records import (
     NamespaceQuota,
     NamespaceUse,
@@ -90,7 +90,7 @@ class TaskTables:
         "mail",
         "namespace_quotas",
         "other_bytes",
-        "parked",
+        "parked_tasks",
         "prefixes",
         "questions",
         "queues",
@@ -162,7 +162,7 @@ class TaskTables:
         self.other_bytes: dict[str, int] = {}  # that other domains hold in each namespace
         self.mail = Mail()
         self.live_waits = LiveWaits()
-        self.parked: SortedKeys[tuple[str, int]] = SortedKeys()  # by namespace and serial
+        self.parked_tasks: SortedKeys[tuple[str, int]] = SortedKeys()  # by namespace and serial
         self.dead: SortedKeys[tuple[str, int]] = SortedKeys()  # likewise
         self.questions = Questions()  # see `coord.core.tasks.asking`
         # By queue and key: see `coord.core.tasks.queues.exclusion`.

@@ -12,7 +12,6 @@ from typing import Any, Final
 
 from coord.core.base.lines import Lines
 from coord.core.base.names import Name
-from coord.core.base.questions import Question, Questions
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import Table
@@ -21,6 +20,7 @@ from coord.core.base.values import Ref, Value, size_of
 from coord.core.journal.state import JournalTables
 from coord.core.locks.state import LockTables
 from coord.core.state import State
+from coord.core.tasks.questions import Question, Questions
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.definitions.graph import NO_NODE, Graph, compiled
 from coord.core.workflows.definitions.model import Approval, values_in_node

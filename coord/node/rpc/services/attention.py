@@ -9,9 +9,9 @@ from typing import Final
 from coord.core.base.access import ALL_NAMES, SOME_NAME, Span, Thing, Verb, beginning_with
 from coord.core.base.context import Caller
 from coord.core.base.names import Name, end_of
-from coord.core.base.questions import Questions
 from coord.core.state import State
 from coord.core.tasks.parking import parked_in
+from coord.core.tasks.questions import Questions
 from coord.core.topics.records import TOPIC_PREFIX
 from coord.core.topics.state import topic_tables
 from coord.core.workflows.state.records import WorkflowState
