@@ -335,6 +335,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "bench.profiling.bytes_per_object": ("coord.core", "coord.storage.values"),
     "bench.profiling.lock_queue": ("agentnode", "coord.testing"),
     "bench.profiling.release_wake": ("coord.client", "coord.localcluster"),
+    "bench.profiling.search_stall": ("coord.client", "coord.testing"),
     "bench.profiling.metering": (
         "agentnode",
         "coord.client",

@@ -67,7 +67,7 @@ def find_workflows(
     """Do the same as `find_tasks` for workflows. Only the reverse order has an index."""
     tables, rows = flow_tables(state), _SEARCHED_WORKFLOW_ERRORS if where.error else SEARCHED_ROWS
     if where.ids:
-        serials = [tables.by_name.get((where.namespace, one), 0) for one in where.ids]
+        serials = [tables.by_name.get((where.namespace, one)) for one in where.ids]
         seen = _listed(filter(None, serials), rows, after, reverse=reverse)
     elif reverse:
         only_state = min(where.states) if len(where.states) == 1 else 0

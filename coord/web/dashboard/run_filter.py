@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from coord.client import InvalidArgumentError, TaskFilter, TaskState, WorkflowFilter, WorkflowState
+from coord.client import CoordError, TaskFilter, TaskState, WorkflowFilter, WorkflowState
 from coord.client.workflow_types import FactValue
 from coord.common.durations import parse_ms
 from coord.web.dashboard import formats
@@ -92,7 +92,7 @@ def form_filter(visit: Visit, now_ms: int) -> RunFilter:
     return replace(found, labels=labels, attributes=attributes, since_unix_ms=since_ms)
 
 
-def refused(where: RunFilter, error: InvalidArgumentError) -> RunFilter:
+def refused(where: RunFilter, error: CoordError) -> RunFilter:
     """Return a filter with the cluster's objection as its problem."""
     text = str(error).removesuffix(".")
     return replace(where, problem=f"{text[:1].upper()}{text[1:]}.")

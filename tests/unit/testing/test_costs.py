@@ -369,7 +369,7 @@ async def test_the_command_and_the_page() -> None:
     async with dashboard() as user:
         assert "No matching model calls" in (await user.get("cost")).response.text
         user.cluster.work(agent)
-        task_id = await run(leaf.options(labels=ACME))
+        task_id = await run(leaf.options(labels={"tenant": "CN=bob, O=corp"}))
         await run(leaf, "<b>\x1b[2J")
         shell = Shell(user.cluster.client.endpoints)
         printed = await shell.run("coord cost --since 7d")

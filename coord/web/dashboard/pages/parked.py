@@ -8,7 +8,7 @@ from typing import Final
 
 from starlette.responses import RedirectResponse, Response
 
-from coord.client import InvalidArgumentError, Task
+from coord.client import InvalidArgumentError, NotFoundError, Task
 from coord.client.diagnosis.latest import check_latest, may_take_fix, move_parked
 from coord.client.diagnosis.releases import is_pinned
 from coord.client.tasks.paid_steps import find_paid_steps, paid_text, paid_total
@@ -45,7 +45,7 @@ async def parked(visit: Visit) -> dict[str, object]:
     try:
         if not where.problem:
             tasks = await _find(visit, where, LISTED + 1)
-    except InvalidArgumentError as error:
+    except (InvalidArgumentError, NotFoundError) as error:
         where = refused(where, error)
     rows = [(one, blocked_by(one), reason_text(one), is_resolvable(one)) for one in tasks]
     return {
