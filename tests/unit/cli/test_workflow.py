@@ -222,7 +222,7 @@ def test_the_list_says_how_to_go_on(cli: Cli) -> None:
     cli.client.replies["workflows.list"] = [workflow(nodes=())] * 2
     result = cli("workflow", "list", "--state", "running", "--limit", "1")
     assert "--before 5 to see more" in result.err
-    assert cli.client.calls[0][1] == ("", WorkflowState.RUNNING)
+    assert cli.client.calls[0][2]["where"].states == [WorkflowState.RUNNING]
     cli.client.replies["workflows.list"] = []
     assert cli("workflow", "list").out == "no workflows\n"
     assert cli("workflow", "list", "--state", "asleep").code == 2
@@ -234,7 +234,7 @@ def test_a_search_by_attributes(cli: Cli) -> None:
     def search(*conditions: str) -> Any:
         where = [part for one in conditions for part in ("--where", one)]
         found = cli("workflow", "list", *where)
-        return found.err or cli.client.calls[-1][2]["attributes"]
+        return found.err or cli.client.calls[-1][2]["where"].attributes
 
     assert search("user=7", "text=a>b") == {"user": 7, "text": "a>b"}
     assert search("cost>=100", "cost<500") == {"cost": Between(100, 500)}

@@ -55,7 +55,7 @@ def ids_in(page: Page) -> list[str]:
 async def listed(cluster: LocalCluster, command: str) -> list[str]:
     printed = await Shell(cluster.client.endpoints).run(f"coord {command} -o json")
     (rows,) = json.loads(printed).values()
-    return [one.get("task_id") or one["workflow_id"] for one in rows]
+    return [one.get("task_id") or one["id"] for one in rows]
 
 
 async def test_a_list_has_what_a_bulk_action_counts(monkeypatch: pytest.MonkeyPatch) -> None:
