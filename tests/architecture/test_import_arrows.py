@@ -337,6 +337,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "bench.profiling.bytes_per_object": ("coord.core", "coord.storage.values"),
     "bench.profiling.lock_queue": ("agentnode", "coord.testing"),
     "bench.profiling.release_wake": ("coord.client", "coord.localcluster"),
+    "bench.profiling.search_stall": ("coord.client", "coord.testing"),
     "bench.profiling.metering": (
         "agentnode",
         "coord.client",
@@ -366,7 +367,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
 FOLDER_ORDER = {
     "coord.core": (
         *("erasure", "events", "idle_queues"),
-        *("explain", "conversion", "extensions", "bulk", "deployments", "attachments"),
+        *("explain", "conversion", "extensions", "bulk", "search", "deployments", "attachments"),
         *("costs", "mailboxes", "schedules", "run_locks", "boards", "children", "cache"),
         *("workflows", "topics", "waits", "journal", "history", "auth", "tasks"),
         *("blobs", "scheduling", "locks", "kv", "sessions", "backups", "cluster", "base"),

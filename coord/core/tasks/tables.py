@@ -30,6 +30,7 @@ from coord.core.tasks.live_waits import LiveWaits
 from coord.core.tasks.mail import Mail
 from coord.core.tasks.overlap import Schedules
 from coord.core.tasks.prefixes import OwnedPrefixes
+from coord.core.tasks.questions import Questions
 from coord.core.tasks.queues.records import (
     NamespaceQuota,
     NamespaceUse,
@@ -71,6 +72,7 @@ class TaskTables:
         "boards",
         "cache",
         "compact_after",
+        "dead",
         "declared",
         "elsewhere",
         "events",
@@ -88,7 +90,9 @@ class TaskTables:
         "mail",
         "namespace_quotas",
         "other_bytes",
+        "parked_tasks",
         "prefixes",
+        "questions",
         "queues",
         "recorder",
         "redrives",
@@ -158,6 +162,9 @@ class TaskTables:
         self.other_bytes: dict[str, int] = {}  # that other domains hold in each namespace
         self.mail = Mail()
         self.live_waits = LiveWaits()
+        self.parked_tasks: SortedKeys[tuple[str, int]] = SortedKeys()  # by namespace and serial
+        self.dead: SortedKeys[tuple[str, int]] = SortedKeys()  # likewise
+        self.questions = Questions()  # see `coord.core.tasks.asking`
         # By queue and key: see `coord.core.tasks.queues.exclusion`.
         self.key_holders: dict[tuple[Name, str], tuple[int, ...]] = {}
         self.tasks_size = 0  # bytes of all tasks and tombstones: coord.core.tasks.accounting

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
@@ -12,8 +13,8 @@ from coord.core.journal.approvals import Request, request_at
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import EntryId
 from coord.core.state import State
+from coord.core.tasks.asking import waits_elsewhere
 from coord.core.tasks.records import Task, serial_of
-from coord.core.tasks.states import SUSPENDED
 
 _EXAMINED: Final = 500  # requests, for one page
 _PAGE_ITEMS: Final = 150  # of the largest size, these fit into one response
@@ -27,16 +28,8 @@ def why_closed(ctx: Context, task: Task, request: Request) -> str:
         return "timed_out"
     if task.finished:
         return "finished"
-    return "withdrawn" if request.terms.withdrawn or _waits_elsewhere(ctx, task, request) else ""
-
-
-def _waits_elsewhere(ctx: Context, task: Task, request: Request) -> bool:
-    """Return whether a later run of the handler has taken a path without the request. A full list
-    of signals may have been truncated, so it proves nothing."""
-    if task.state is not SUSPENDED or task.parked or task.wait is None:
-        return False
-    names = task.wait.names
-    return len(names) < ctx.limits.max_waited_signals and request.entry.signal not in names
+    is_withdrawn = request.terms.withdrawn or waits_elsewhere(ctx, task, request.entry.signal)
+    return "withdrawn" if is_withdrawn else ""
 
 
 def obstacle(caller: Caller | None, task: Task, request: Request) -> str:
@@ -50,19 +43,18 @@ def obstacle(caller: Caller | None, task: Task, request: Request) -> str:
     return "" if caller.may(Verb.SUBMIT, Thing.QUEUE, task.queue) else "submit"
 
 
-class Filter(NamedTuple):
-    """See coord.v1.ListTaskApprovalsRequest."""
+class Wanted(NamedTuple):
+    """See coord.v1.ListTaskApprovalsRequest. `matches` must also check the namespace."""
 
+    matches: Callable[[Task], bool]
     task_id: str = ""
-    type: str = ""
     decidable: bool = False
 
 
 def pending_page(
     state: State,
-    namespace: str,
     caller: Caller | None,
-    wanted: Filter,
+    wanted: Wanted,
     limit: int,
     before: EntryId | None,
 ) -> tuple[list[tuple[Task, Request]], EntryId | None]:
@@ -77,7 +69,7 @@ def pending_page(
     found: list[tuple[Task, Request]] = []
     for at in examined:
         task = state.tasks.get(at[0])
-        if task is None or task.queue[0] != namespace or wanted.type not in ("", task.type):
+        if task is None or not wanted.matches(task):
             continue
         if caller is not None and not caller.may(Verb.READ, Thing.QUEUE, task.queue):
             continue
