@@ -82,9 +82,9 @@ def _shared(error: Error, since: Since, until: Until) -> dict[str, Any]:
     return {"error": error or "", "since_unix_ms": since_ms, "until_unix_ms": until_ms}
 
 
-def _states[S: (TaskState, WorkflowState)](names: Iterable[str], kind: type[S]) -> list[S]:
+def _states[S: (TaskState, WorkflowState)](names: Iterable[str], kind: type[S]) -> tuple[S, ...]:
     known = _by_name(kind)
     for name in names:
         if name not in known:
             raise CommandError(f"--state must be one of {', '.join(known)}, not {name!r}", USAGE)
-    return [known[name] for name in names]
+    return tuple(known[name] for name in names)

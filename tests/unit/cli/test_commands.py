@@ -333,8 +333,11 @@ def test_list_filters(cli: Cli) -> None:
     cli.client.replies["tasks.list"] = [make_task("t1"), make_task("t2", state=TaskState.DEAD)]
     found = cli("task", "list", "-q", "q", "--state", "dead", "--state", "ready", "-o", "json")
     assert [task["task_id"] for task in found.json["tasks"]] == ["t1", "t2"]
-    assert cli.client.calls[0][2]["where"].states == [TaskState.DEAD, TaskState.READY]
+    assert cli.client.calls[0][2]["where"].states == (TaskState.DEAD, TaskState.READY)
     assert len(cli("task", "list").out.splitlines()) == 3
+    cli.client.replies["tasks.list"] = []
+    assert cli("task", "list").out == "no tasks\n"
+    assert cli("task", "list", "--type", "a").out == "no matching tasks\n"
 
 
 def test_cancel_retry_redrive_explain(cli: Cli) -> None:

@@ -222,7 +222,7 @@ def test_the_list_says_how_to_go_on(cli: Cli) -> None:
     cli.client.replies["workflows.list"] = [workflow(nodes=())] * 2
     result = cli("workflow", "list", "--state", "running", "--limit", "1")
     assert "--before 5 to see more" in result.err
-    assert cli.client.calls[0][2]["where"].states == [WorkflowState.RUNNING]
+    assert cli.client.calls[0][2]["where"].states == (WorkflowState.RUNNING,)
     cli.client.replies["workflows.list"] = []
     assert cli("workflow", "list").out == "no workflows\n"
     assert cli("workflow", "list", "--state", "asleep").code == 2
