@@ -30,15 +30,20 @@ _ARRIVAL_S: Final = 0.05  # how long a new task waits for a slot before it is re
 @dataclass(slots=True, eq=False)
 class LiveWait:
     """One request to keep a handler alive. `wake` is called when the wait may be able to end, or
-    `must_suspend` was set. `size` is that of the run's payload and outcomes."""
+    `must_suspend` was set. `size` is that of the run's payload and outcomes. For the other
+    fields, see coord.v1.SuspendResponse and coord.v1.LeaseWakeup."""
 
     wake: Callable[[], None]
     size: int
     is_granted: bool = False
     must_suspend: bool = False
+    may_defer_end: bool = False
+    journal_length: int = 0
+    signal: JournalEntry | None = None
 
-    def notify(self, must_suspend: bool) -> None:
+    def notify(self, must_suspend: bool, signal: JournalEntry | None = None) -> None:
         """Wake the handler's waits."""
+        self.signal = signal
         self.must_suspend |= must_suspend
         self.wake()
 
@@ -70,9 +75,11 @@ class LiveWaits:
         is set."""
         await self._report(held)
         entry: JournalEntry | None
-        entry, wait.is_granted = await self._work._suspend_or_keep(
+        entry, reply = await self._work._suspend_or_keep(
             held.claim, on_wakeup=None if wait.must_suspend else wait.notify, **request
         )
+        wait.is_granted, wait.may_defer_end = reply.kept_alive, reply.may_defer_end
+        wait.journal_length = reply.journal_length
         if entry is None and not wait.is_granted:
             held.spending.closed = True
         return entry

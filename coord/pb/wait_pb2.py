@@ -17,7 +17,7 @@ from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 from coord.pb import journal_pb2 as coord_dot_v1_dot_journal__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/wait.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\"\x9c\x02\n\x0eSuspendRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x0f\n\x07signals\x18\x05 \x03(\t\x12\x17\n\ntimeout_ms\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x18\n\x10keep_concurrency\x18\x07 \x01(\x08\x12\x1b\n\x0ejournal_length\x18< \x01(\x04H\x01\x88\x01\x01\x12\x13\n\nkeep_alive\x18\x96\x06 \x01(\x08\x12\x14\n\x0bsuspend_now\x18\x97\x06 \x01(\x08\x42\r\n\x0b_timeout_msB\x11\n\x0f_journal_length\"w\n\x0fSuspendResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x05\x65nded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\x12\x13\n\nkept_alive\x18\x96\x06 \x01(\x08\"\xb8\x01\n\rSignalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05value\x18\x04 \x01(\x0c\x12\x11\n\tsignal_id\x18\x05 \x01(\t\x12#\n\x07receipt\x18\xa2\x02 \x01(\x0b\x32\x11.coord.v1.Receipt\x12\x18\n\x0f\x66ollow_replaced\x18\xa3\x02 \x01(\x08\"X\n\x0eSignalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\r\n\x05known\x18\x02 \x01(\x08\x12\r\n\x05woken\x18\x03 \x01(\x08\"\xb9\x01\n\x16RequestApprovalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12#\n\x04\x63\x61ll\x18\x02 \x01(\x0b\x32\x15.coord.v1.JournalCall\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x04 \x01(\x0c\x12\x0f\n\x07summary\x18\x05 \x01(\t\x12\r\n\x05roles\x18\x06 \x03(\t\x12\x12\n\ntimeout_ms\x18\x07 \x01(\x04\"m\n\x17RequestApprovalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x08recorded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\"w\n\x17WithdrawApprovalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12#\n\x04\x63\x61ll\x18\x02 \x01(\x0b\x32\x15.coord.v1.JournalCall\x12\x0e\n\x06reopen\x18\x03 \x01(\x08\"D\n\x18WithdrawApprovalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"\xa0\x01\n\x15\x44\x65\x63ideApprovalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0f\n\x07\x61pprove\x18\x04 \x01(\x08\x12\x12\n\nrequest_id\x18\x05 \x01(\x04\x12\n\n\x02\x62y\x18\x06 \x01(\t\x12\x0e\n\x06reason\x18\x07 \x01(\t\"V\n\x16\x44\x65\x63ideApprovalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x12\n\nrequest_id\x18\x02 \x01(\x04\"\x86\x01\n\x18ListTaskApprovalsRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\x11\n\tdecidable\x18\x03 \x01(\x08\x12\r\n\x05limit\x18\x04 \x01(\r\x12\x15\n\rnext_revision\x18\x05 \x01(\x04\x12\x12\n\nnext_entry\x18\x06 \x01(\x04\"\xd0\x01\n\x0cTaskApproval\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x0c\n\x04type\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x12\n\nrequest_id\x18\x05 \x01(\x04\x12\r\n\x05\x65ntry\x18\x06 \x01(\x04\x12\x0f\n\x07summary\x18\x07 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x08 \x01(\x04\x12\x13\n\x0b\x64ue_unix_ms\x18\t \x01(\x04\x12\r\n\x05roles\x18\n \x03(\t\x12\x15\n\rcannot_decide\x18\x0b \x01(\t\"\x99\x01\n\x19ListTaskApprovalsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\'\n\x07pending\x18\x02 \x03(\x0b\x32\x16.coord.v1.TaskApproval\x12\x15\n\rnext_revision\x18\x03 \x01(\x04\x12\x12\n\nnext_entry\x18\x04 \x01(\x04\x32\xe6\x03\n\x05Waits\x12>\n\x07Suspend\x12\x18.coord.v1.SuspendRequest\x1a\x19.coord.v1.SuspendResponse\x12;\n\x06Signal\x12\x17.coord.v1.SignalRequest\x1a\x18.coord.v1.SignalResponse\x12V\n\x0fRequestApproval\x12 .coord.v1.RequestApprovalRequest\x1a!.coord.v1.RequestApprovalResponse\x12Y\n\x10WithdrawApproval\x12!.coord.v1.WithdrawApprovalRequest\x1a\".coord.v1.WithdrawApprovalResponse\x12S\n\x0e\x44\x65\x63ideApproval\x12\x1f.coord.v1.DecideApprovalRequest\x1a .coord.v1.DecideApprovalResponse\x12X\n\rListApprovals\x12\".coord.v1.ListTaskApprovalsRequest\x1a#.coord.v1.ListTaskApprovalsResponseB*\n\x08\x63oord.v1B\x04WaitZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/wait.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\"\x9c\x02\n\x0eSuspendRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x0f\n\x07signals\x18\x05 \x03(\t\x12\x17\n\ntimeout_ms\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x18\n\x10keep_concurrency\x18\x07 \x01(\x08\x12\x1b\n\x0ejournal_length\x18< \x01(\x04H\x01\x88\x01\x01\x12\x13\n\nkeep_alive\x18\x96\x06 \x01(\x08\x12\x14\n\x0bsuspend_now\x18\x97\x06 \x01(\x08\x42\r\n\x0b_timeout_msB\x11\n\x0f_journal_length\"\xa8\x01\n\x0fSuspendResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x05\x65nded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\x12\x13\n\nkept_alive\x18\x96\x06 \x01(\x08\x12\x17\n\x0ejournal_length\x18\xe6\x06 \x01(\x04\x12\x16\n\rmay_defer_end\x18\xe7\x06 \x01(\x08\"\xb8\x01\n\rSignalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05value\x18\x04 \x01(\x0c\x12\x11\n\tsignal_id\x18\x05 \x01(\t\x12#\n\x07receipt\x18\xa2\x02 \x01(\x0b\x32\x11.coord.v1.Receipt\x12\x18\n\x0f\x66ollow_replaced\x18\xa3\x02 \x01(\x08\"X\n\x0eSignalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\r\n\x05known\x18\x02 \x01(\x08\x12\r\n\x05woken\x18\x03 \x01(\x08\"\xb9\x01\n\x16RequestApprovalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12#\n\x04\x63\x61ll\x18\x02 \x01(\x0b\x32\x15.coord.v1.JournalCall\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x04 \x01(\x0c\x12\x0f\n\x07summary\x18\x05 \x01(\t\x12\r\n\x05roles\x18\x06 \x03(\t\x12\x12\n\ntimeout_ms\x18\x07 \x01(\x04\"m\n\x17RequestApprovalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12(\n\x08recorded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\"w\n\x17WithdrawApprovalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12#\n\x04\x63\x61ll\x18\x02 \x01(\x0b\x32\x15.coord.v1.JournalCall\x12\x0e\n\x06reopen\x18\x03 \x01(\x08\"D\n\x18WithdrawApprovalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\"\xa0\x01\n\x15\x44\x65\x63ideApprovalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x0f\n\x07\x61pprove\x18\x04 \x01(\x08\x12\x12\n\nrequest_id\x18\x05 \x01(\x04\x12\n\n\x02\x62y\x18\x06 \x01(\t\x12\x0e\n\x06reason\x18\x07 \x01(\t\"V\n\x16\x44\x65\x63ideApprovalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x12\n\nrequest_id\x18\x02 \x01(\x04\"\x86\x01\n\x18ListTaskApprovalsRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\x11\n\tdecidable\x18\x03 \x01(\x08\x12\r\n\x05limit\x18\x04 \x01(\r\x12\x15\n\rnext_revision\x18\x05 \x01(\x04\x12\x12\n\nnext_entry\x18\x06 \x01(\x04\"\xd0\x01\n\x0cTaskApproval\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x0c\n\x04type\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x12\n\nrequest_id\x18\x05 \x01(\x04\x12\r\n\x05\x65ntry\x18\x06 \x01(\x04\x12\x0f\n\x07summary\x18\x07 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x08 \x01(\x04\x12\x13\n\x0b\x64ue_unix_ms\x18\t \x01(\x04\x12\r\n\x05roles\x18\n \x03(\t\x12\x15\n\rcannot_decide\x18\x0b \x01(\t\"\x99\x01\n\x19ListTaskApprovalsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\'\n\x07pending\x18\x02 \x03(\x0b\x32\x16.coord.v1.TaskApproval\x12\x15\n\rnext_revision\x18\x03 \x01(\x04\x12\x12\n\nnext_entry\x18\x04 \x01(\x04\x32\xe6\x03\n\x05Waits\x12>\n\x07Suspend\x12\x18.coord.v1.SuspendRequest\x1a\x19.coord.v1.SuspendResponse\x12;\n\x06Signal\x12\x17.coord.v1.SignalRequest\x1a\x18.coord.v1.SignalResponse\x12V\n\x0fRequestApproval\x12 .coord.v1.RequestApprovalRequest\x1a!.coord.v1.RequestApprovalResponse\x12Y\n\x10WithdrawApproval\x12!.coord.v1.WithdrawApprovalRequest\x1a\".coord.v1.WithdrawApprovalResponse\x12S\n\x0e\x44\x65\x63ideApproval\x12\x1f.coord.v1.DecideApprovalRequest\x1a .coord.v1.DecideApprovalResponse\x12X\n\rListApprovals\x12\".coord.v1.ListTaskApprovalsRequest\x1a#.coord.v1.ListTaskApprovalsResponseB*\n\x08\x63oord.v1B\x04WaitZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -27,30 +27,30 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._serialized_options = b'\n\010coord.v1B\004WaitZ\030coordpb/coord/v1;coordv1'
   _globals['_SUSPENDREQUEST']._serialized_start=81
   _globals['_SUSPENDREQUEST']._serialized_end=365
-  _globals['_SUSPENDRESPONSE']._serialized_start=367
-  _globals['_SUSPENDRESPONSE']._serialized_end=486
-  _globals['_SIGNALREQUEST']._serialized_start=489
-  _globals['_SIGNALREQUEST']._serialized_end=673
-  _globals['_SIGNALRESPONSE']._serialized_start=675
-  _globals['_SIGNALRESPONSE']._serialized_end=763
-  _globals['_REQUESTAPPROVALREQUEST']._serialized_start=766
-  _globals['_REQUESTAPPROVALREQUEST']._serialized_end=951
-  _globals['_REQUESTAPPROVALRESPONSE']._serialized_start=953
-  _globals['_REQUESTAPPROVALRESPONSE']._serialized_end=1062
-  _globals['_WITHDRAWAPPROVALREQUEST']._serialized_start=1064
-  _globals['_WITHDRAWAPPROVALREQUEST']._serialized_end=1183
-  _globals['_WITHDRAWAPPROVALRESPONSE']._serialized_start=1185
-  _globals['_WITHDRAWAPPROVALRESPONSE']._serialized_end=1253
-  _globals['_DECIDEAPPROVALREQUEST']._serialized_start=1256
-  _globals['_DECIDEAPPROVALREQUEST']._serialized_end=1416
-  _globals['_DECIDEAPPROVALRESPONSE']._serialized_start=1418
-  _globals['_DECIDEAPPROVALRESPONSE']._serialized_end=1504
-  _globals['_LISTTASKAPPROVALSREQUEST']._serialized_start=1507
-  _globals['_LISTTASKAPPROVALSREQUEST']._serialized_end=1641
-  _globals['_TASKAPPROVAL']._serialized_start=1644
-  _globals['_TASKAPPROVAL']._serialized_end=1852
-  _globals['_LISTTASKAPPROVALSRESPONSE']._serialized_start=1855
-  _globals['_LISTTASKAPPROVALSRESPONSE']._serialized_end=2008
-  _globals['_WAITS']._serialized_start=2011
-  _globals['_WAITS']._serialized_end=2497
+  _globals['_SUSPENDRESPONSE']._serialized_start=368
+  _globals['_SUSPENDRESPONSE']._serialized_end=536
+  _globals['_SIGNALREQUEST']._serialized_start=539
+  _globals['_SIGNALREQUEST']._serialized_end=723
+  _globals['_SIGNALRESPONSE']._serialized_start=725
+  _globals['_SIGNALRESPONSE']._serialized_end=813
+  _globals['_REQUESTAPPROVALREQUEST']._serialized_start=816
+  _globals['_REQUESTAPPROVALREQUEST']._serialized_end=1001
+  _globals['_REQUESTAPPROVALRESPONSE']._serialized_start=1003
+  _globals['_REQUESTAPPROVALRESPONSE']._serialized_end=1112
+  _globals['_WITHDRAWAPPROVALREQUEST']._serialized_start=1114
+  _globals['_WITHDRAWAPPROVALREQUEST']._serialized_end=1233
+  _globals['_WITHDRAWAPPROVALRESPONSE']._serialized_start=1235
+  _globals['_WITHDRAWAPPROVALRESPONSE']._serialized_end=1303
+  _globals['_DECIDEAPPROVALREQUEST']._serialized_start=1306
+  _globals['_DECIDEAPPROVALREQUEST']._serialized_end=1466
+  _globals['_DECIDEAPPROVALRESPONSE']._serialized_start=1468
+  _globals['_DECIDEAPPROVALRESPONSE']._serialized_end=1554
+  _globals['_LISTTASKAPPROVALSREQUEST']._serialized_start=1557
+  _globals['_LISTTASKAPPROVALSREQUEST']._serialized_end=1691
+  _globals['_TASKAPPROVAL']._serialized_start=1694
+  _globals['_TASKAPPROVAL']._serialized_end=1902
+  _globals['_LISTTASKAPPROVALSRESPONSE']._serialized_start=1905
+  _globals['_LISTTASKAPPROVALSRESPONSE']._serialized_end=2058
+  _globals['_WAITS']._serialized_start=2061
+  _globals['_WAITS']._serialized_end=2547
 # @@protoc_insertion_point(module_scope)

@@ -33,14 +33,18 @@ class SuspendRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., key: _Optional[str] = ..., signals: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., keep_concurrency: _Optional[bool] = ..., journal_length: _Optional[int] = ..., keep_alive: _Optional[bool] = ..., suspend_now: _Optional[bool] = ...) -> None: ...
 
 class SuspendResponse(_message.Message):
-    __slots__ = ("header", "ended", "kept_alive")
+    __slots__ = ("header", "ended", "kept_alive", "journal_length", "may_defer_end")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ENDED_FIELD_NUMBER: _ClassVar[int]
     KEPT_ALIVE_FIELD_NUMBER: _ClassVar[int]
+    JOURNAL_LENGTH_FIELD_NUMBER: _ClassVar[int]
+    MAY_DEFER_END_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     ended: _journal_pb2.JournalEntry
     kept_alive: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., ended: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ..., kept_alive: _Optional[bool] = ...) -> None: ...
+    journal_length: int
+    may_defer_end: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., ended: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ..., kept_alive: _Optional[bool] = ..., journal_length: _Optional[int] = ..., may_defer_end: _Optional[bool] = ...) -> None: ...
 
 class SignalRequest(_message.Message):
     __slots__ = ("header", "task_id", "name", "value", "signal_id", "receipt", "follow_replaced")

@@ -14,6 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
+from coord.pb import journal_pb2 as coord_dot_v1_dot_journal__pb2
 from coord.pb import output_pb2 as coord_dot_v1_dot_output__pb2
 from coord.pb import session_pb2 as coord_dot_v1_dot_session__pb2
 from coord.pb import stream_pb2 as coord_dot_v1_dot_stream__pb2
@@ -24,7 +25,7 @@ except AttributeError:
   coord_dot_v1_dot_task__spec__pb2 = coord_dot_v1_dot_task__pb2.coord.v1.task_spec_pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/work.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x15\x63oord/v1/output.proto\x1a\x16\x63oord/v1/session.proto\x1a\x15\x63oord/v1/stream.proto\x1a\x13\x63oord/v1/task.proto\"\x8b\x03\n\rWorkerMessage\x12$\n\x05hello\x18\x01 \x01(\x0b\x32\x15.coord.v1.WorkerHello\x12\x10\n\x08\x63lock_ms\x18\x02 \x01(\x04\x12\x12\n\nfree_slots\x18\x03 \x01(\r\x12\x17\n\x0f\x63laim_sequences\x18\x04 \x03(\x04\x12\x0c\n\x04stop\x18\x05 \x01(\x08\x12-\n\theartbeat\x18\x06 \x01(\x0b\x32\x1a.coord.v1.HeartbeatRequest\x12+\n\x08\x63omplete\x18\x07 \x01(\x0b\x32\x19.coord.v1.CompleteRequest\x12#\n\x04\x66\x61il\x18\x08 \x01(\x0b\x32\x15.coord.v1.FailRequest\x12)\n\x07release\x18\t \x01(\x0b\x32\x18.coord.v1.ReleaseRequest\x12#\n\x04\x65mit\x18\x0c \x01(\x0b\x32\x15.coord.v1.EmitRequest\x12\x12\n\nkeep_alive\x18\r \x01(\x08\x12\"\n\x04load\x18\x1e \x01(\x0b\x32\x14.coord.v1.WorkerLoad\"\xad\x01\n\x0bWorkerHello\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x0e\n\x06queues\x18\x02 \x03(\t\x12\x14\n\x0clease_ttl_ms\x18\x03 \x01(\x04\x12\x0e\n\x06worker\x18\x04 \x01(\t\x12!\n\x04held\x18\x05 \x03(\x0b\x32\x13.coord.v1.HeldLease\x12\x17\n\x0ejournal_format\x18\xa0\x01 \x01(\r\x12\x18\n\x0fjournal_dialect\x18\xa1\x01 \x01(\t\"3\n\tHeldLease\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\"\xa0\x03\n\rServerMessage\x12%\n\x07\x61nswers\x18\x01 \x03(\x0b\x32\x14.coord.v1.WorkAnswer\x12)\n\x0b\x61ssignments\x18\x02 \x03(\x0b\x32\x14.coord.v1.Assignment\x12!\n\x04lost\x18\x03 \x03(\x0b\x32\x13.coord.v1.LeaseLost\x12\x0e\n\x06unused\x18\x04 \x03(\x04\x12\x0f\n\x07stopped\x18\x05 \x01(\x08\x12\x0f\n\x07\x63losing\x18\x06 \x01(\x08\x12\x16\n\x0eleader_address\x18\x07 \x01(\t\x12\x0f\n\x07welcome\x18\x08 \x01(\x08\x12\x0c\n\x04term\x18\x0c \x01(\x04\x12%\n\x06\x65nding\x18\r \x03(\x0b\x32\x15.coord.v1.LeaseEnding\x12\x16\n\x0e\x61live_clock_ms\x18\x0e \x01(\x04\x12\x10\n\x08sessions\x18\x0f \x01(\x04\x12\x10\n\x07on_hold\x18\xaf\x01 \x01(\x08\x12%\n\x06pauses\x18\xec\x04 \x03(\x0b\x32\x14.coord.v1.LeasePause\x12\'\n\x07wakeups\x18\x96\x06 \x03(\x0b\x32\x15.coord.v1.LeaseWakeup\"}\n\nWorkAnswer\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12(\n\x07results\x18\x02 \x01(\x0b\x32\x15.coord.v1.WorkResultsH\x00\x12(\n\x07\x66\x61ilure\x18\x03 \x01(\x0b\x32\x15.coord.v1.CallFailureH\x00\x42\t\n\x07outcome\"^\n\x0bWorkResults\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x07results\x18\x02 \x03(\x0b\x32\x14.coord.v1.ItemResult\"`\n\nAssignment\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12(\n\x07\x63laimed\x18\x02 \x01(\x0b\x32\x17.coord.v1.ClaimResponse\x12\x16\n\x0esince_clock_ms\x18\x03 \x01(\x04\"w\n\tLeaseLost\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\"\n\x05state\x18\x03 \x01(\x0e\x32\x13.coord.v1.TaskState\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0e\n\x05\x63\x61use\x18\xc6\x05 \x01(\t\"W\n\x0bLeaseEnding\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x10\n\x08grace_ms\x18\x03 \x01(\x04\x12\x0e\n\x06reason\x18\x04 \x01(\t\"K\n\x0bLeaseWakeup\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x14\n\x0cmust_suspend\x18\x03 \x01(\x08\"D\n\nLeasePause\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x0e\n\x06paused\x18\x03 \x01(\x08\x32\x44\n\x04Work\x12<\n\x04Work\x12\x17.coord.v1.WorkerMessage\x1a\x17.coord.v1.ServerMessage(\x01\x30\x01\x42\x34\n\x08\x63oord.v1B\x0eWorkOuterClassZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/work.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\x1a\x15\x63oord/v1/output.proto\x1a\x16\x63oord/v1/session.proto\x1a\x15\x63oord/v1/stream.proto\x1a\x13\x63oord/v1/task.proto\"\x8b\x03\n\rWorkerMessage\x12$\n\x05hello\x18\x01 \x01(\x0b\x32\x15.coord.v1.WorkerHello\x12\x10\n\x08\x63lock_ms\x18\x02 \x01(\x04\x12\x12\n\nfree_slots\x18\x03 \x01(\r\x12\x17\n\x0f\x63laim_sequences\x18\x04 \x03(\x04\x12\x0c\n\x04stop\x18\x05 \x01(\x08\x12-\n\theartbeat\x18\x06 \x01(\x0b\x32\x1a.coord.v1.HeartbeatRequest\x12+\n\x08\x63omplete\x18\x07 \x01(\x0b\x32\x19.coord.v1.CompleteRequest\x12#\n\x04\x66\x61il\x18\x08 \x01(\x0b\x32\x15.coord.v1.FailRequest\x12)\n\x07release\x18\t \x01(\x0b\x32\x18.coord.v1.ReleaseRequest\x12#\n\x04\x65mit\x18\x0c \x01(\x0b\x32\x15.coord.v1.EmitRequest\x12\x12\n\nkeep_alive\x18\r \x01(\x08\x12\"\n\x04load\x18\x1e \x01(\x0b\x32\x14.coord.v1.WorkerLoad\"\xad\x01\n\x0bWorkerHello\x12\x12\n\nsession_id\x18\x01 \x01(\x04\x12\x0e\n\x06queues\x18\x02 \x03(\t\x12\x14\n\x0clease_ttl_ms\x18\x03 \x01(\x04\x12\x0e\n\x06worker\x18\x04 \x01(\t\x12!\n\x04held\x18\x05 \x03(\x0b\x32\x13.coord.v1.HeldLease\x12\x17\n\x0ejournal_format\x18\xa0\x01 \x01(\r\x12\x18\n\x0fjournal_dialect\x18\xa1\x01 \x01(\t\"3\n\tHeldLease\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\"\xa0\x03\n\rServerMessage\x12%\n\x07\x61nswers\x18\x01 \x03(\x0b\x32\x14.coord.v1.WorkAnswer\x12)\n\x0b\x61ssignments\x18\x02 \x03(\x0b\x32\x14.coord.v1.Assignment\x12!\n\x04lost\x18\x03 \x03(\x0b\x32\x13.coord.v1.LeaseLost\x12\x0e\n\x06unused\x18\x04 \x03(\x04\x12\x0f\n\x07stopped\x18\x05 \x01(\x08\x12\x0f\n\x07\x63losing\x18\x06 \x01(\x08\x12\x16\n\x0eleader_address\x18\x07 \x01(\t\x12\x0f\n\x07welcome\x18\x08 \x01(\x08\x12\x0c\n\x04term\x18\x0c \x01(\x04\x12%\n\x06\x65nding\x18\r \x03(\x0b\x32\x15.coord.v1.LeaseEnding\x12\x16\n\x0e\x61live_clock_ms\x18\x0e \x01(\x04\x12\x10\n\x08sessions\x18\x0f \x01(\x04\x12\x10\n\x07on_hold\x18\xaf\x01 \x01(\x08\x12%\n\x06pauses\x18\xec\x04 \x03(\x0b\x32\x14.coord.v1.LeasePause\x12\'\n\x07wakeups\x18\x96\x06 \x03(\x0b\x32\x15.coord.v1.LeaseWakeup\"}\n\nWorkAnswer\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12(\n\x07results\x18\x02 \x01(\x0b\x32\x15.coord.v1.WorkResultsH\x00\x12(\n\x07\x66\x61ilure\x18\x03 \x01(\x0b\x32\x15.coord.v1.CallFailureH\x00\x42\t\n\x07outcome\"^\n\x0bWorkResults\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x07results\x18\x02 \x03(\x0b\x32\x14.coord.v1.ItemResult\"`\n\nAssignment\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12(\n\x07\x63laimed\x18\x02 \x01(\x0b\x32\x17.coord.v1.ClaimResponse\x12\x16\n\x0esince_clock_ms\x18\x03 \x01(\x04\"w\n\tLeaseLost\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\"\n\x05state\x18\x03 \x01(\x0e\x32\x13.coord.v1.TaskState\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0e\n\x05\x63\x61use\x18\xc6\x05 \x01(\t\"W\n\x0bLeaseEnding\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x10\n\x08grace_ms\x18\x03 \x01(\x04\x12\x0e\n\x06reason\x18\x04 \x01(\t\"s\n\x0bLeaseWakeup\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x14\n\x0cmust_suspend\x18\x03 \x01(\x08\x12&\n\x06signal\x18\x13 \x01(\x0b\x32\x16.coord.v1.JournalEntry\"D\n\nLeasePause\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x0e\n\x06paused\x18\x03 \x01(\x08\x32\x44\n\x04Work\x12<\n\x04Work\x12\x17.coord.v1.WorkerMessage\x1a\x17.coord.v1.ServerMessage(\x01\x30\x01\x42\x34\n\x08\x63oord.v1B\x0eWorkOuterClassZ\x18\x63oordpb/coord/v1;coordv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,28 +33,28 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'coord.v1.work_pb2', _global
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\010coord.v1B\016WorkOuterClassZ\030coordpb/coord/v1;coordv1'
-  _globals['_WORKERMESSAGE']._serialized_start=148
-  _globals['_WORKERMESSAGE']._serialized_end=543
-  _globals['_WORKERHELLO']._serialized_start=546
-  _globals['_WORKERHELLO']._serialized_end=719
-  _globals['_HELDLEASE']._serialized_start=721
-  _globals['_HELDLEASE']._serialized_end=772
-  _globals['_SERVERMESSAGE']._serialized_start=775
-  _globals['_SERVERMESSAGE']._serialized_end=1191
-  _globals['_WORKANSWER']._serialized_start=1193
-  _globals['_WORKANSWER']._serialized_end=1318
-  _globals['_WORKRESULTS']._serialized_start=1320
-  _globals['_WORKRESULTS']._serialized_end=1414
-  _globals['_ASSIGNMENT']._serialized_start=1416
-  _globals['_ASSIGNMENT']._serialized_end=1512
-  _globals['_LEASELOST']._serialized_start=1514
-  _globals['_LEASELOST']._serialized_end=1633
-  _globals['_LEASEENDING']._serialized_start=1635
-  _globals['_LEASEENDING']._serialized_end=1722
-  _globals['_LEASEWAKEUP']._serialized_start=1724
-  _globals['_LEASEWAKEUP']._serialized_end=1799
-  _globals['_LEASEPAUSE']._serialized_start=1801
-  _globals['_LEASEPAUSE']._serialized_end=1869
-  _globals['_WORK']._serialized_start=1871
-  _globals['_WORK']._serialized_end=1939
+  _globals['_WORKERMESSAGE']._serialized_start=172
+  _globals['_WORKERMESSAGE']._serialized_end=567
+  _globals['_WORKERHELLO']._serialized_start=570
+  _globals['_WORKERHELLO']._serialized_end=743
+  _globals['_HELDLEASE']._serialized_start=745
+  _globals['_HELDLEASE']._serialized_end=796
+  _globals['_SERVERMESSAGE']._serialized_start=799
+  _globals['_SERVERMESSAGE']._serialized_end=1215
+  _globals['_WORKANSWER']._serialized_start=1217
+  _globals['_WORKANSWER']._serialized_end=1342
+  _globals['_WORKRESULTS']._serialized_start=1344
+  _globals['_WORKRESULTS']._serialized_end=1438
+  _globals['_ASSIGNMENT']._serialized_start=1440
+  _globals['_ASSIGNMENT']._serialized_end=1536
+  _globals['_LEASELOST']._serialized_start=1538
+  _globals['_LEASELOST']._serialized_end=1657
+  _globals['_LEASEENDING']._serialized_start=1659
+  _globals['_LEASEENDING']._serialized_end=1746
+  _globals['_LEASEWAKEUP']._serialized_start=1748
+  _globals['_LEASEWAKEUP']._serialized_end=1863
+  _globals['_LEASEPAUSE']._serialized_start=1865
+  _globals['_LEASEPAUSE']._serialized_end=1933
+  _globals['_WORK']._serialized_start=1935
+  _globals['_WORK']._serialized_end=2003
 # @@protoc_insertion_point(module_scope)

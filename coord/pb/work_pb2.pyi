@@ -1,4 +1,5 @@
 from coord.pb import common_pb2 as _common_pb2
+from coord.pb import journal_pb2 as _journal_pb2
 from coord.pb import output_pb2 as _output_pb2
 from coord.pb import session_pb2 as _session_pb2
 from coord.pb import stream_pb2 as _stream_pb2
@@ -155,14 +156,16 @@ class LeaseEnding(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., grace_ms: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class LeaseWakeup(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "must_suspend")
+    __slots__ = ("task_id", "fencing_token", "must_suspend", "signal")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     MUST_SUSPEND_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     must_suspend: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., must_suspend: _Optional[bool] = ...) -> None: ...
+    signal: _journal_pb2.JournalEntry
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., must_suspend: _Optional[bool] = ..., signal: _Optional[_Union[_journal_pb2.JournalEntry, _Mapping]] = ...) -> None: ...
 
 class LeasePause(_message.Message):
     __slots__ = ("task_id", "fencing_token", "paused")

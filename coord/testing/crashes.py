@@ -20,6 +20,7 @@ _WRITTEN: Final = {
     JournalState.EFFECT_DONE: "the outcome of effect",
     JournalState.EFFECT_NOT_DONE: "the withdrawal of effect",
     JournalState.WAITED: "the wait",
+    JournalState.TIMED_OUT: "the wait",
 }
 
 

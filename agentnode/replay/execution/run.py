@@ -263,6 +263,8 @@ class Run:
         """Conclude the run if necessary, store what remains, and return its outcome."""
         try:
             outcome = outcome if self._is_concluded else await self.conclude(outcome)
+            if self.journal.send_timer is not None:
+                await self.journal.send_deferred()
             if self.is_suspended or self.rules.parking.is_parked:
                 return outcome
             if self.reads is not None:

@@ -622,6 +622,8 @@ class Waits:
                 await asyncio.sleep(0)  # the lender acts in the next iteration of the loop
                 slot_s = live_waits.limit_s(held, self._journal.length) / 10  # about a replay
                 continues = await live_waits.resume(held, slot_s) and not live.must_suspend
+            if continues and request.key and live.may_defer_end and waits == list(self._pending):
+                self._end_unrecorded(waits[0], live)
             if continues or waits != list(self._pending):  # or the handler has cancelled a wait
                 for wait in waits:
                     wait.has_mail = None
@@ -631,6 +633,27 @@ class Waits:
             if request.key:
                 return await self._ask(waits[0], request)
             return await self._request(request) is None
+
+    def _end_unrecorded(self, wait: Pending, live: LiveWait) -> None:
+        """End the only wait of the only branch without a request, if its outcome is durable: it is
+        a sleep that has elapsed, or the cluster has pushed the application's signal."""
+        journal, order, signal = self._journal, self._handler.order, live.signal
+        if not (order.is_open and order.is_free and journal.is_idle) or self._held.is_paused:
+            return
+        if not wait.signals and self._is_deadline_due():
+            state, name, value = JournalState.TIMED_OUT, "", b""
+        elif signal and signal.number > live.journal_length and wait.slot.deadline_ms is None:
+            state, name, value = JournalState.WAITED, signal.signal, signal.outcome
+        else:
+            return
+        if name.isascii() and not name.startswith("$"):
+            journal.defer_briefly(item := JournalWrite(state, wait.slot.key, name.encode()))
+            position, entry = journal.place(item, None).recorded
+            number = live.journal_length + 1  # at least, so it is not an earlier run's entry
+            entry = entry._replace(number=number, outcome=value, outcome_bytes=len(value))
+            ended = Recorded(position, entry._replace(signal=name))
+            self._history.outcomes[Kind.WAIT, wait.slot.key] = ended
+            self._end(wait, ended)
 
     def _is_deadline_due(self) -> bool:
         now_ms = self.now_ms()

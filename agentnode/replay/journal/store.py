@@ -31,6 +31,7 @@ _PAGE_ENTRIES: Final = 1_000
 _BATCH_ITEMS: Final = 500
 _BATCH_BYTES: Final = 1_048_576
 _AGAIN_S: Final = 0.2
+_BRIEFLY_S: Final = 0.005  # about one commit
 _TICK_S: Final = 0.001  # the resolution of the entries' times
 _REPORT_LATE_S: Final = 30.0  # how long after losing its lease a worker still reports effects
 _ENDS: Final = (JournalState.EFFECT_DONE, JournalState.EFFECT_NOT_DONE)
@@ -62,6 +63,7 @@ class Journal:
         self._context = contextvars.copy_context()  # the handler's own tasks are being watched
         self._queue: deque[tuple[Sequence[JournalWrite], OnWritten]] = deque()
         self._sender: asyncio.Task[None] | None = None
+        self.send_timer: asyncio.TimerHandle | None = None  # until a `defer_briefly` is written
         self._lock = asyncio.Lock()
         self._kept: set[asyncio.Task[None]] = set()
         left = held.claim.handover
@@ -94,6 +96,7 @@ class Journal:
     async def new_signals(self) -> list[JournalEntry]:
         """Return the signals that have arrived since the last read, without their values."""
         found: list[JournalEntry] = []
+        await self.send_deferred()  # it may take a signal
         while page := await self._read(self.length_read, True):
             found += [entry for entry in page if entry.state is JournalState.SIGNAL]
             self.length_read = page[-1].number
@@ -124,6 +127,26 @@ class Journal:
         if items:
             self._queue.appendleft((items, lambda _: None))
 
+    def defer_briefly(self, item: JournalWrite) -> None:
+        """Do the same as `defer`, but send the item by itself unless a write follows soon."""
+        timer = asyncio.get_running_loop().call_later(_BRIEFLY_S, self._start_sender)
+
+        def written(_: object) -> None:
+            timer.cancel()
+            self.send_timer = None
+
+        self.send_timer = timer
+        self._queue.appendleft(((item,), written))
+
+    async def send_deferred(self) -> None:
+        """Return when the item of `defer_briefly`, if any, has been written."""
+        if self.send_timer is not None:
+            self._start_sender()
+            await self.drained()
+
+    def _start_sender(self) -> None:
+        self._sender = self._sender or self.start(self._send_all())
+
     def withdraw(self, key: str) -> None:
         """Forget a deferred item that another request has recorded, unless it has been sent."""
         if self._queue and self._queue[0][0][0].key == key:
@@ -142,6 +165,8 @@ class Journal:
     async def write(self, *items: JournalWrite) -> Written:
         """Write items now, regardless of the order, and return the result of the last one."""
         self.writes += 1
+        if self.send_timer is not None:
+            await self.send_deferred()
         (result,) = await self._send([items])
         if isinstance(result, Exception):
             raise result
@@ -212,7 +237,7 @@ class Journal:
         is counted twice, because it may overtake writes and be overtaken until it is sent."""
         self.writes += 1
         if self._queue:
-            self._sender = self._sender or self.start(self._send_all())  # for deferred items
+            self._start_sender()  # for deferred items
             await asyncio.sleep(0)
 
     @property

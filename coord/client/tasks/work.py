@@ -31,12 +31,14 @@ from coord.client.transport.errors import ClientClosedError, CoordError, Session
 from coord.client.transport.retry import Deadline
 from coord.client.types import ClaimedTask, EndingTask, LostTask, TaskHandle, TaskState
 from coord.common import clock
-from coord.pb import common_pb2, wait_pb2
+from coord.pb import common_pb2, wait_pb2, work_pb2
 from coord.pb import task_pb2 as pb
 from coord.pb.output_pb2 import EmitItem, EmitRequest
 
 MAX_SLOTS: Final = 10_000
 _STOP_TIMEOUT_S: Final = 2.0
+
+_OnWakeup = Callable[[bool, JournalEntry | None], object]  # see coord.v1.LeaseWakeup
 
 
 class Work(HeldTasks):
@@ -70,7 +72,7 @@ class Work(HeldTasks):
         self._on_hold = on_hold
         self._on_pause = on_pause
         self._pauses: dict[Key, bool] = {}  # not reported yet
-        self._on_wakeup: dict[Key, Callable[[bool], object]] = {}
+        self._on_wakeup: dict[Key, _OnWakeup] = {}
         self._is_on_hold = False
         self._slots = Slots(terms.slots)
         told = Listener(
@@ -204,10 +206,10 @@ class Work(HeldTasks):
         )
 
     async def _suspend_or_keep(
-        self, task: ClaimedTask, *, on_wakeup: Callable[[bool], object] | None, **request: Any
-    ) -> tuple[JournalEntry | None, bool]:
+        self, task: ClaimedTask, *, on_wakeup: _OnWakeup | None, **request: Any
+    ) -> tuple[JournalEntry | None, wait_pb2.SuspendResponse]:
         """Send a SuspendRequest with `keep_alive` or, without `on_wakeup`, with `suspend_now`.
-        Return the end of the wait, and whether the task is kept alive."""
+        Return the end of the wait, and the whole response."""
         key = task.task_id, task.fencing_token
         await self._emitter.flush({key}, self._core.deadline(None).remaining_s / 2)
         if on_wakeup is not None and key in self._leases:
@@ -225,7 +227,7 @@ class Work(HeldTasks):
 
         reply = await self._core.write(SUSPEND, build, None)
         ended = journal_entry(reply.ended) if reply.HasField("ended") else None
-        return ended, reply.kept_alive
+        return ended, reply
 
     @property
     def _spare_slots(self) -> int:
@@ -435,9 +437,10 @@ class Work(HeldTasks):
         if key not in self._arrived and key not in self._loading:
             self._report_pause(key)
 
-    def _wake_up(self, key: Key, must_suspend: bool) -> None:
-        if (on_wakeup := self._on_wakeup.get(key)) is not None:
-            on_wakeup(must_suspend)
+    def _wake_up(self, wakeup: work_pb2.LeaseWakeup) -> None:
+        if (on_wakeup := self._on_wakeup.get((wakeup.task_id, wakeup.fencing_token))) is not None:
+            signal = journal_entry(wakeup.signal) if wakeup.HasField("signal") else None
+            on_wakeup(wakeup.must_suspend, signal)
 
     def _report_pause(self, key: Key) -> None:
         if key in self._pauses and self._on_pause is not None:

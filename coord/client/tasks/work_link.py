@@ -80,7 +80,7 @@ class Listener:
     changed: Callable[[], None]  # `WorkLink.quiet` may have become true
     hold: Callable[[bool], None]  # whether the cluster is on hold
     pause: Callable[[Key, bool], None]  # whether a task is paused
-    wakeup: Callable[[Key, bool], None]  # see coord.v1.LeaseWakeup
+    wakeup: Callable[[work_pb2.LeaseWakeup], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -362,7 +362,7 @@ class WorkLink:
         for one in message.pauses:
             self._listener.pause((one.task_id, one.fencing_token), one.paused)
         for wakeup in message.wakeups:
-            self._listener.wakeup((wakeup.task_id, wakeup.fencing_token), wakeup.must_suspend)
+            self._listener.wakeup(wakeup)
 
     async def _find_leader(self, stream: WorkStream, connection: Connection, address: str) -> None:
         """Move to the leader, if it can be reached from here."""

@@ -83,6 +83,7 @@ from coord.core.tasks.attempts.leases import (
     settle_task,
 )
 from coord.core.tasks.attempts.spending import Charges
+from coord.core.tasks.cache.sharing import Unshared, unshare
 from coord.core.tasks.commands.limits import charges_us, check_report, count_charges
 from coord.core.tasks.commands.shared import HOLDS
 from coord.core.tasks.errors import task_not_found
@@ -97,6 +98,8 @@ _BEGUN: Final = int(EntryState.BEGUN)
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
 _TAKEN: Final = int(EntryState.TAKEN)
 _WAITED: Final = int(EntryState.WAITED)
+_TIMED_OUT: Final = int(EntryState.TIMED_OUT)
+_WAIT_ENDS: Final = frozenset({_WAITED, _TIMED_OUT})
 ENDS: Final = frozenset({int(EntryState.DONE), _NOT_DONE})
 _BEGINS: Final = frozenset({_STEP, _BEGUN, _WAITED})
 _WRITTEN: Final = (EntryState.STEP, EntryState.BEGUN, EntryState.DONE, EntryState.NOT_DONE)
@@ -115,7 +118,8 @@ _HEDGED_EFFECT: Final = (
 class JournalItem:
     """One entry as its writer wants it. `repeatable`: an effect that is begun does no harm if it
     happens twice, so one of unknown outcome is begun anew. With the state WAITED, the item ends
-    the wait `key` with the signal of a finished child, whose name is its `outcome`."""
+    the wait `key` with the signal that its `outcome` names: that of a finished child, or one that
+    the application has sent. With TIMED_OUT, it ends the sleep `key`."""
 
     task_id: str
     fencing_token: int
@@ -173,16 +177,18 @@ def _validate_item(item: JournalItem) -> Rejected | None:
 
 
 def _validate_write(command: WriteJournal, level: int) -> Rejected | None:
-    if level >= BATCHED_CHILDREN_LEVEL and _WAITED in [item.state for item in command.items]:
+    if level >= BATCHED_CHILDREN_LEVEL and _WAIT_ENDS & {item.state for item in command.items}:
         return check_items("items", command.items, _validate_item_or_wait)
     return check_items("items", command.items, _validate_item)
 
 
 def _validate_item_or_wait(item: JournalItem) -> Rejected | None:
-    if item.state != _WAITED:
+    if item.state not in _WAIT_ENDS:
         return _validate_item(item)
-    if not child_in_signal(_signal_in(item)):
-        return invalid("outcome", "the outcome of a wait must name the signal of a child")
+    if item.state == _TIMED_OUT:
+        return _validate_item(replace(item, state=_BEGUN))
+    if not (name := _signal_in(item)) or (name.startswith("$") and not child_in_signal(name)):
+        return invalid("outcome", "the outcome of a wait must name a signal or a child's signal")
     return _validate_item(replace(item, state=_STEP))
 
 
@@ -242,7 +248,7 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
         return Written(0, False, held.rejected)
     task, lease = held
     journal = tables.journals.get(task.serial) or _EMPTY
-    if item.state == _WAITED:
+    if item.state in _WAIT_ENDS:
         return _end_wait(ctx, tables, task, lease, item)
     is_step = item.state == _STEP
     if item.state == _BEGUN and is_hedged(tables.tasks, task):
@@ -272,23 +278,27 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
 def _end_wait(
     ctx: Context, tables: JournalTables, task: Task, lease: Lease, item: JournalItem
 ) -> Written:
-    """Write the same entry as `coord.core.waits.commands` does for a signal that has arrived. The
-    holder may have read the child's result while the job that sends the signal is still due. Then
-    the wait gets a signal of its own, because a fork before the wait needs one."""
+    """Write the same entry as `coord.core.waits.commands` does for a sleep, or for a signal
+    that has arrived. The holder may have read a child's result while the job that sends the signal
+    is still due. Then the wait gets a signal of its own, because a fork before it needs one."""
     journal, name = tables.journals.get(task.serial) or _EMPTY, _signal_in(item)
     if (known := journal.waits.get(item.key)) is not None:
         return Written(known, True)
     if (refused := check_room(ctx, tables, task, item.key, b"")) is not None:
         return Written(0, False, refused)
+    if name and not child_in_signal(name):
+        if journal.signals is None or name not in journal.signals.unread:
+            return Written(0, False, invalid("outcome", f"there is no unread signal {name!r}"))
+        unshare(ctx, tables.tasks, task, Unshared.SIGNAL)
     task.wait, task.mod_revision = None, ctx.next_revision()
     value: Value = b""
     if journal.signals is not None and name in journal.signals.unread:
         _, value = take_signal(ctx, tables, task, journal.signals.unread[name][0])
-    else:
+    elif name:
         signal = Entry(f"{name}@{ctx.revision}", _TAKEN, value, 0, 0, "", ctx.wall_ms, name)
         add_entry(ctx, tables, task, signal)
     writer = task.token, task.attempt, lease.worker, ctx.wall_ms
-    return Written(add_entry(ctx, tables, task, Entry(item.key, _WAITED, value, *writer, name)))
+    return Written(add_entry(ctx, tables, task, Entry(item.key, item.state, value, *writer, name)))
 
 
 def _may_begin_again(entry: Entry, item: JournalItem) -> bool:

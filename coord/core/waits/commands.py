@@ -84,6 +84,7 @@ from coord.core.tasks.states import SUSPENDED
 from coord.core.tasks.tables import TaskTables
 from coord.core.waits import approvals, errors, legacy
 from coord.core.waits.invariants import check
+from coord.core.waits.queries import first_unread
 from coord.core.waits.state import WaitTables
 
 _SIGNAL: Final = int(EntryState.SIGNAL)
@@ -152,9 +153,11 @@ class Waited(NamedTuple):
 
 
 class KeptAlive(NamedTuple):
-    """A live wait has begun."""
+    """A live wait has begun. See coord.v1.SuspendResponse."""
 
     revision: int
+    journal_length: int = 0
+    may_defer_end: bool = False
 
 
 def _without_live_waits(command: WaitTask) -> None:
@@ -213,7 +216,7 @@ def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Wai
     if refused is not None:
         return refused
     is_over = _has_timed_out(ctx, task, command.key)
-    signal = None if is_over else _first(journal, command.names)
+    signal = None if is_over else first_unread(journal, command.names)
     if signal is not None:
         name, value = take_signal(ctx, journals, task, signal)
         return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, name, value))
@@ -231,7 +234,11 @@ def _suspend(
     if command.keep_alive and not keeping_alive.must_suspend(tables.tasks, task, lease, wait):
         keeping_alive.begin(ctx, tables.tasks, task, lease, wait)
         task.mod_revision = ctx.next_revision()
-        return KeptAlive(task.mod_revision)
+        journal, may_defer = (
+            tables.journals.get(task.serial),
+            keeping_alive.may_defer_end(task, lease),
+        )
+        return KeptAlive(task.mod_revision, 0 if journal is None else journal.last, may_defer)
     if ctx.level >= IDLE_RESTART_LEVEL and _is_idle_restart(tables, task, wait):
         refund_rates(tables.tasks, task)
     suspend(ctx, tables.tasks, task, lease, wait)
@@ -251,12 +258,6 @@ def _has_timed_out(ctx: Context, task: Task, key: str) -> bool:
     timed out while it was live."""
     waits = task.wait, task.lease and task.lease.wait
     return any(one and one.key == key and 0 < one.ends_at_ms <= ctx.now_ms for one in waits)
-
-
-def _first(journal: Journal, names: tuple[str, ...]) -> int | None:
-    """Return the number of the oldest unread signal with one of these names."""
-    unread = {} if journal.signals is None else journal.signals.unread
-    return min([unread[name][0] for name in names if name in unread], default=None)
 
 
 def _entry_by(ctx: Context, task: Task, lease: Lease, key: str, signal: str, value: Value) -> Entry:

@@ -1,4 +1,4 @@
-"""Which requests for approval are pending, and who may decide them."""
+"""Which requests for approval are pending, who may decide them, and which signal ends a wait."""
 
 from __future__ import annotations
 
@@ -10,13 +10,33 @@ from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Caller, Context
 from coord.core.journal.approvals import Request, request_at
 from coord.core.journal.queries import journal_of
-from coord.core.journal.state import EntryId
+from coord.core.journal.state import Entry, EntryId, Journal
 from coord.core.state import State
+from coord.core.tasks.attempts.leases import check_holder
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.states import SUSPENDED
 
 _EXAMINED: Final = 500  # requests, for one page
 _PAGE_ITEMS: Final = 150  # of the largest size, these fit into one response
+
+
+def first_unread(journal: Journal, names: tuple[str, ...]) -> int | None:
+    """Return the number of the oldest unread signal with one of these names."""
+    unread = {} if journal.signals is None else journal.signals.unread
+    return min([unread[name][0] for name in names if name in unread], default=None)
+
+
+def ending_signal(state: State, task_id: str, caller: Caller | None) -> tuple[int, Entry] | None:
+    """Return the signal that has arrived in time for a task's live wait, and its number. Only the
+    holder gets it."""
+    task, tables = state.tasks.get(serial_of(task_id)), journal_of(state)
+    if task is None or task.lease is None or (wait := task.lease.wait) is None or wait.key:
+        return None
+    if caller is not None and check_holder(caller, state.task_tables, task, task.token) is not None:
+        return None
+    journal = tables.journals.get(task.serial)
+    number = None if journal is None else first_unread(journal, wait.names)
+    return None if number is None else (number, tables.entries[task.serial, number])
 
 
 def why_closed(ctx: Context, task: Task, request: Request) -> str:

@@ -5,7 +5,10 @@ the worker is lost, or stops keeping the handler, the task is suspended with tha
 attempt is used up. The holder's next journal entry, usually the end of the wait, ends the live
 wait. The attempt's timeouts then start again, as they do when a suspended task is claimed.
 
-The event TASK_WOKEN is only a hint for the worker, which ends the wait with the usual requests."""
+The event TASK_WOKEN is only a hint for the worker, which ends the wait with the usual requests.
+The outcome of a sleep is durable once its deadline is, and that of a signal's wait once the signal
+is: a replay would end either in the same way. So the handler may continue at that point, and the
+end of the wait shares a write with its next entry."""
 
 from __future__ import annotations
 
@@ -15,6 +18,7 @@ from coord.core.base.context import Context
 from coord.core.base.request import EventKind
 from coord.core.scheduling.needs import ORDERED, Needs
 from coord.core.scheduling.tenants import FairnessCharge
+from coord.core.tasks.attempts.retrying import lost_leases_allowed
 from coord.core.tasks.attempts.suspension import is_halted
 from coord.core.tasks.holding import stopped_by
 from coord.core.tasks.mail import mailbox_in
@@ -49,6 +53,13 @@ def _keeps_turn(tables: TaskTables, task: Task, needs: Needs) -> bool:
     """Only a descendant can run under an ordered or exclusive key while its holder is suspended."""
     may_share = task.serial in tables.family.children and not mailbox_in(needs.concurrency_key)
     return (needs.concurrency_strategy in ORDERED or is_holder(task)) and not may_share
+
+
+def may_defer_end(task: Task, lease: Lease) -> bool:
+    """Return whether a handler may continue before its live wait has ended here. Until then, its
+    timeouts do not run and a lost lease is not counted, so neither may be able to end the task."""
+    has_timeout = lease.attempt_ends_at_ms or lease.progress_due_at_ms
+    return not has_timeout and task.lost_leases + 1 < lost_leases_allowed(task)
 
 
 def begin(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wait) -> None:

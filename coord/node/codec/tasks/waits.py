@@ -46,7 +46,9 @@ def _wait(m: pb.SuspendRequest) -> WaitTask:
 
 def _waited(command: WaitTask, reply: Waited | KeptAlive, lookup: Lookup) -> Message:
     if isinstance(reply, KeptAlive):
-        return pb.SuspendResponse(kept_alive=True)
+        return pb.SuspendResponse(
+            kept_alive=True, journal_length=reply.journal_length, may_defer_end=reply.may_defer_end
+        )
     number = reply.number
     entry = entry_of(lookup.state, serial_of(command.task_id), number) if number else None
     return pb.SuspendResponse(

@@ -24,12 +24,16 @@ from typing import Any, Final
 from coord.common import clock
 from coord.common.request_defaults import fill_defaults
 from coord.core.base.access import Need, Thing, Verb
+from coord.core.base.context import Caller
 from coord.core.base.refusal import Reason, session_not_found
 from coord.core.base.request import Event, EventKind
 from coord.core.cluster.hold import HoldEvent
 from coord.core.domains import validate
+from coord.core.state import State
 from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.waits.queries import ending_signal
 from coord.node.codec import wire
+from coord.node.codec.tasks.journal_entries import entry_message
 from coord.node.rpc.dispatcher import Dispatcher
 from coord.node.rpc.needs import queue_of
 from coord.node.rpc.services.context import Backend
@@ -129,6 +133,10 @@ class WorkStreams(StreamService["_WorkerStream"]):
             streams.discard(stream)
             if not streams:
                 del self._by_session[session_id]
+
+    @property
+    def state(self) -> State:
+        return self._backend.state
 
     @property
     def is_leader(self) -> bool:
@@ -481,16 +489,24 @@ class _WorkerStream(Stream):
             self._held.pop((news.task_id, news.fencing_token), None)
         try:
             self._streams.rules.check(self._call, _NEEDS, news.task_id)
+            caller = self._streams.rules.caller(self._call) if isinstance(news, Wakeup) else None
         except CallError:
             return  # a guessed lease, or a right that is gone
         if isinstance(news, Lost):
             self._put(pb.ServerMessage(lost=[pb.LeaseLost(**news._asdict())]))
         elif isinstance(news, Wakeup):
-            self._put(pb.ServerMessage(wakeups=[pb.LeaseWakeup(**news._asdict())]))
+            self._put(pb.ServerMessage(wakeups=[self._wakeup(news, caller)]))
         elif isinstance(news, Pause):
             self._put(pb.ServerMessage(pauses=[pb.LeasePause(**news._asdict())]))
         else:
             self._put(pb.ServerMessage(ending=[pb.LeaseEnding(**news._asdict())]))
+
+    def _wakeup(self, news: Wakeup, caller: Caller | None) -> pb.LeaseWakeup:
+        """A signal whose value is not in memory is left to the worker's request."""
+        found, signal = ending_signal(self._streams.state, news.task_id, caller), None
+        if found is not None and type(value := found[1].outcome) is bytes:
+            signal = entry_message(*found, lambda _: value)
+        return pb.LeaseWakeup(**news._asdict(), signal=signal)
 
     def _put(self, message: pb.ServerMessage) -> None:
         self._handle.put(message.SerializeToString())
