@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from coord.pb import lock_pb2, output_pb2, session_pb2, task_pb2
+from coord.pb import lock_pb2, output_pb2, session_pb2, task_pb2, wait_pb2
 from tests.support.rpc import refused
 from tests.support.secured import Person, Secured, secured_node
 from tests.support.waiting import eventually
@@ -105,6 +105,30 @@ async def test_a_stranger_cannot_take_the_news_of_a_lease_from_its_holder(
     await stranger.end()
     assert not stranger.lost
     await holder.end()
+
+
+async def test_only_the_holder_is_sent_the_signal_of_a_live_wait(
+    node: Secured, people: tuple[Person, Person]
+) -> None:
+    ann, eve = people
+    session_id, _, task = await claimed(node, ann)
+    lease = {"task_id": task.task_id, "fencing_token": task.fencing_token}
+    workers = [
+        await Worker(node.node, session, metadata=person.metadata, held=[lease]).greet()
+        for person, session in ((ann, session_id), (eve, await eve.open_session()))
+    ]
+    wait = wait_pb2.SuspendRequest(**lease, key="w", signals=["go"], keep_alive=True)
+    assert (await ann.call("/coord.v1.Waits/Suspend", wait)).kept_alive
+    signal = wait_pb2.SignalRequest(task_id=task.task_id, name="go", value=b"secret")
+    await node.admin.call("/coord.v1.Waits/Signal", signal)
+
+    def values(worker: Worker) -> list[bytes]:
+        return [one.signal.outcome for message in worker.messages for one in message.wakeups]
+
+    await eventually(lambda: all(map(values, workers)), what="both get a hint")
+    assert list(map(values, workers)) == [[b"secret"], [b""]]
+    for worker in workers:
+        await worker.end()
 
 
 async def test_a_claim_that_waits_has_its_own_session(

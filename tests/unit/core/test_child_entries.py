@@ -11,6 +11,7 @@ from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.family import Parent
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
+from coord.core.waits.commands import SignalTask
 from tests.unit.core.test_covering_levels import machine_at
 
 STEP, TAKEN, WAITED = EntryState.STEP, EntryState.TAKEN, EntryState.WAITED
@@ -57,9 +58,17 @@ def test_a_write_ends_the_wait_for_a_child_once(has_signal):
 
 @pytest.mark.parametrize(
     ("level", "signal"),
-    [(14, b"$task:t9"), (15, b"go"), (15, b"$approval:1:pay"), (15, b"$task:\xff"), (15, b"")],
+    [(14, b"$task:t9"), (14, b"go"), (15, b"$approval:1:pay"), (15, b"$task:\xff"), (15, b"")],
 )
 def test_a_write_ends_no_other_wait(level, signal):
     parent = Holder(level)
     assert isinstance(parent.end_wait(signal), Rejected)
     assert not parent.entries()
+
+
+def test_a_write_takes_only_a_signal_that_has_arrived():
+    holder = Holder()
+    assert holder.end_wait(b"go").items[0].rejected is not None
+    holder.apply(SignalTask(holder.held[0], "go", b"1", "first"))
+    assert holder.end_wait(b"go").items[0].rejected is None
+    assert holder.entries() == [(TAKEN, "go"), (WAITED, "go")]

@@ -378,3 +378,74 @@ async def test_a_worker_with_a_waiting_run_still_reserves_for_a_costly_task():
             await cheap.submit(1 + number % 7 * 0.13)
         await cluster.advance(1)
         await (await costly.submit()).result(timeout_ms=3_000)
+
+
+def chat():
+    """Return a scenario whose waits end without a request. It returns the run's journal."""
+    agent = Agent(queue="q")
+
+    @agent.task()
+    async def run(ctx: Context) -> list[str]:
+        await ctx.sleep(10)
+        await ctx.step(len, "a")
+        found = [await ctx.wait("go")]
+        await ctx.step(len, "b")
+        found += [await ctx.wait("go"), await ctx.wait("go")]
+        found += await asyncio.gather(ctx.wait("go"), ctx.wait("other"))
+        await ctx.sleep(10)
+        return found
+
+    async def scenario(cluster: LocalCluster) -> list[tuple[object, ...]]:
+        cluster.work(agent)
+        handle, texts = await run.submit(), ["1", "2" * 2_000, "3", "4", "5"]
+        for name, text in zip(["go"] * 4 + ["other"], texts, strict=True):
+            await cluster.advance(0.2)
+            await handle.signal(name, text)
+        assert await handle.result() == texts
+        entries = await cluster.client.journal.read(handle.task_id)
+        return [(one.key, one.state, one.outcome) for one in entries if one.fencing_token]
+
+    return scenario
+
+
+async def test_the_end_of_a_wait_shares_a_write_with_the_next_step():
+    async with checked_cluster() as cluster:
+        suspended = await chat()(cluster)
+    async with checked_cluster(keep_alive=True) as cluster:
+        assert await chat()(cluster) == suspended
+    shared = [one for one in cluster.points if one.startswith("before") and " and " in one]
+    assert ["'len:" in one for one in shared].count(True) == 2
+    for point in range(len(cluster.points)):
+        async with checked_cluster(keep_alive=True, crash_at=point) as crashing:
+            await chat()(crashing)
+
+
+async def test_a_late_hint_does_not_deliver_a_signal_again(monkeypatch):
+    pushed, keeping = [None], live_waits.LiveWaits.keeping
+
+    def with_late_hint(self, held, wait):
+        if pushed[-1] is not None:
+            wait.notify(False, pushed.pop().signal)
+        else:
+            pushed.append(wait)
+        return keeping(self, held, wait)
+
+    monkeypatch.setattr(live_waits.LiveWaits, "keeping", with_late_hint)
+    async with checked_cluster(keep_alive=True) as cluster:
+        await chat()(cluster)
+
+
+@pytest.mark.parametrize(("allowed", "after_s"), [(1, 0), (2, 0.1)])
+async def test_a_worker_that_is_lost_soon_after_a_signal_is_counted(allowed, after_s):
+    agent, run, _, log = application(max_lost_leases=allowed)
+    async with checked_cluster(keep_alive=True) as cluster:
+        workers = cluster.work(agent)
+        handle = await run.submit("signal", 1, 5)
+        await cluster.advance(0.1)
+        await feed(cluster, handle.task_id, "signal")
+        while "begin" not in log:
+            await asyncio.sleep(0.0005)
+        await asyncio.sleep(after_s)
+        workers.kill()
+        await cluster.advance(60)
+        assert (await cluster.client.tasks.get(handle.task_id)).lost_leases == 1
