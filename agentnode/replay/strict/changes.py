@@ -137,6 +137,9 @@ class Watch:
             if name not in images:
                 if value is old.values.get(name):
                     same.add(name)
+            elif name in old.long_lists:
+                if reader.has_image(value, old.long_lists[name]):
+                    same.add(name)
             elif type(value) in (list, dict) and images[name] == [image_of(value)]:
                 same.add(name)
         if len(same) > len(values) and same.issuperset(old.values):

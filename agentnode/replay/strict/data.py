@@ -25,7 +25,7 @@ from fractions import Fraction
 from functools import lru_cache, partial
 from ipaddress import IPv4Address, IPv6Address, IPv6Interface, IPv6Network
 from json.encoder import encode_basestring_ascii
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from types import (
     AsyncGeneratorType,
     BuiltinMethodType,
@@ -52,9 +52,11 @@ from agentnode.replay.journal.exceptions import type_name
 from agentnode.replay.journal.generics import is_annotation
 from agentnode.replay.journal.lease_paths import MARK, portable
 from agentnode.replay.journal.marks import SCALARS
-from agentnode.replay.strict.application import Application, is_library
+from agentnode.replay.strict.application import LEAVES, Application, is_library
 from agentnode.replay.strict.containers import content_of, is_container, state_of
-from agentnode.replay.strict.lists import MIN_ITEMS, TRACEBACK, Encoded
+from agentnode.replay.strict.factories import may_have_generated_fields
+from agentnode.replay.strict.lists import MIN_ITEMS, TRACEBACK, Block, Encoded
+from agentnode.replay.strict.references import Getter, References
 from coord.client import Fence
 from coord.client.serializer.plain import DICTS, SECRETS
 from coord.common.checksum import crc32
@@ -84,6 +86,8 @@ _PART_BITS: Final = 24
 _NAMED_PARTS: Final = 12
 _MIN_INT: Final = -(2**63)  # of MessagePack
 _MAX_INT: Final = 2**64 - 1
+_SHORT_ARRAY: Final = 16  # from this length on, two bytes follow the tag
+_MODEL_GETTERS: Final = (vars, attrgetter("__pydantic_extra__"), attrgetter("__pydantic_private__"))
 _tags: Final = itertools.count()
 encode_plain: Final = json.JSONEncoder(
     sort_keys=True, separators=(",", ":"), check_circular=False
@@ -119,7 +123,8 @@ class Data(NamedTuple):
     built-in data, that is a list of its `image_of` alone.
 
     `objects` has each object whose attributes count, by its ID and after those inside it, with a
-    `NAME=TEXT` for each attribute. For `shortcut`, see `agentnode.replay.strict.lists`."""
+    `NAME=TEXT` for each attribute. `long_lists` has the image of each value that is a long list.
+    For that and `shortcut`, see `agentnode.replay.strict.lists`."""
 
     digest: str
     values: dict[str, Any]
@@ -127,6 +132,7 @@ class Data(NamedTuple):
     images: dict[str, Any]
     objects: dict[int, tuple[object, list[str]]]
     shortcut: str = ""
+    long_lists: Mapping[str, tuple[bytes, ...]] = MappingProxyType({})
 
     def left_out(self) -> list[object]:
         """Return the libraries' objects among the values that identify nothing, such as clients."""
@@ -302,6 +308,7 @@ class Reader:
         """Return the digest of some values. Raises UnusableError. With `shortcuts`, which are the
         recorded digests by their shortcuts, data with a large list gets a shortcut."""
         texts: list[Any] = []
+        long_lists: dict[str, tuple[bytes, ...]] = {}
         kept, images, pair, has_large_list = {}, {}, _packers.pair, False
         for name, value in values.items():
             kind, shown = type(value), value
@@ -317,11 +324,13 @@ class Reader:
                 start = len(self._image)
                 text = self._text_or_list(value)
                 images[name] = self._image[start:]
-                if not isinstance(text, str) and shortcuts is not None and text.needs_shortcut:
-                    texts.append((name, text))
-                    kept[name], has_large_list = value, True
-                    continue
-                text = text if isinstance(text, str) else text.text
+                if not isinstance(text, str):
+                    long_lists[name] = text.image
+                    if shortcuts is not None and text.needs_shortcut:
+                        texts.append((name, text))
+                        kept[name], has_large_list = value, True
+                        continue
+                    text = text.text
                 if TRACEBACK in text and "agentnode" in text:
                     text = _TRACEBACKS.sub("", text)
                 # A string of another class, such as an enum's member, equals the plain one.
@@ -332,8 +341,8 @@ class Reader:
         if has_large_list and shortcuts is not None:
             shortcut = (lazy := _Texts(texts)).shortcut()
             digest = shortcuts.get(shortcut) or _digest_of(list(lazy))
-            return Data(digest, kept, lazy, images, self._objects, shortcut)
-        return Data(_digest_of(texts), kept, texts, images, self._objects)
+            return Data(digest, kept, lazy, images, self._objects, shortcut, long_lists)
+        return Data(_digest_of(texts), kept, texts, images, self._objects, "", long_lists)
 
     def is_library(self, kind: type) -> bool:
         return is_library(str(kind.__module__), self._application.package)
@@ -364,6 +373,26 @@ class Reader:
 
     def _of_long_list(self, items: list[Any]) -> Encoded:
         """Encode a list as `_text` would, but faster. See `agentnode.replay.strict.lists`."""
+
+        def encode(added: list[Any], is_built_in: bool) -> tuple[str, list[object]]:
+            reader, plain = Reader(self._application), []
+            for item in () if is_built_in else added:
+                plain.append(reader._plain(item))
+                reader._seen.clear()  # an item's marks must not depend on which others are new
+            text = portable(encode_plain(plain or added))
+            if reader._has_gap:
+                raise TypeError("the enclosing objects must learn of the gap")
+            return text, reader._image
+
+        lists = self._application.lists
+        found = lists.encode(items, lists.blocks_of(items, self._new_block), encode)
+        if self._check_generated is not None:
+            for one in itertools.chain.from_iterable([block.to_check for block in found.blocks]):
+                self._check_generated(one)
+        self._image += [found.image] if found.is_built_in else found.marks
+        return found
+
+    def _new_block(self, items: list[Any], *, with_references: bool) -> Block:
         met: dict[int, object] = {}
 
         def expand(value: Any) -> list[Any]:
@@ -374,23 +403,24 @@ class Reader:
             met[id(value)] = value
             return [tag, parts_of(value)]
 
-        def encode(added: list[Any]) -> tuple[str, list[object]]:
-            reader, plain = Reader(self._application), []
-            for item in added if met else ():
-                plain.append(reader._plain(item))
-                reader._seen.clear()  # an item's marks must not depend on which others are new
-            text = portable(encode_plain(plain or added))
-            if reader._has_gap:
-                raise TypeError("the enclosing objects must learn of the gap")
-            return text, reader._image
-
+        references = None
+        if with_references:  # first, so that they reveal a change by another thread meanwhile
+            with suppress(TypeError, AttributeError):
+                references = References(items, _getters_of)
         image = msgpack.packb(items, strict_types=True, default=expand)
-        found = self._application.lists.encode(items, image, not met, encode)
-        if self._check_generated is not None:
-            for one in met.values():
-                self._check_generated(one)
-        self._image += found.marks if met else [image]
-        return found
+        to_check, package = list(met.values()), self._application.package
+        if references is not None:
+            to_check = [one for one in to_check if may_have_generated_fields(one, package)]
+        header = 1 if len(items) < _SHORT_ARRAY else 3
+        return Block(items, image[header:], not met, to_check, references)
+
+    def has_image(self, value: object, image: tuple[bytes, ...]) -> bool:
+        """Return whether a value is a list with one of `Data.long_lists` as its image."""
+        if type(value) is list:
+            with suppress(TypeError, ValueError, OverflowError, RecursionError):
+                blocks = self._application.lists.blocks_of(value[:], self._new_block)
+                return tuple([one.image for one in blocks]) == image
+        return False
 
     def _plain(self, value: Any) -> Any:
         """Return JSON data for a value, or None if the value is left out."""
@@ -539,6 +569,20 @@ def _imaging(kind: Any) -> tuple[object, Callable[[Any], object]]:
     if not has_fields or _is_value(kind) or is_service(kind) or issubclass(kind, BaseException):
         raise TypeError(kind)
     return tag, _attributes_of
+
+
+@lru_cache(1_024)
+def _getters_of(kind: Any) -> Sequence[Getter]:
+    """Return the functions that read what `_imaging` copies of an instance, unless that is
+    immutable. Raises TypeError if there are none."""
+    if kind in LEAVES or _imaging(kind)[1] is str:
+        return ()
+    if kind.__getattribute__ is not object.__getattribute__:
+        raise TypeError(kind)
+    if issubclass(kind, pydantic.BaseModel):
+        return type, *_MODEL_GETTERS
+    slots = [slot.__get__ for _, slot in _slots_of(kind)]
+    return (type, vars, *slots) if kind.__dictoffset__ else (type, *slots)
 
 
 def _is_global(function: FunctionType) -> bool:

@@ -85,6 +85,14 @@ def _model_factories(kind: Any) -> list[tuple[str, Factory]]:
     return [(name, one.default_factory) for name, one in fields if one.default_factory is not None]
 
 
+def may_have_generated_fields(value: Any, package: str) -> bool:
+    """Return False if a generated field can only be a container, which the handler may fill."""
+    kind: Any = type(value)
+    is_model = isinstance(value, pydantic.BaseModel)
+    names = dict(_model_factories(kind)) if is_model else _factories_of(kind, package)
+    return not all(isinstance(getattr(value, name, None), list | dict | set) for name in names)
+
+
 def generated_fields(value: Any, package: str) -> Sequence[tuple[str, Factory]]:
     """Return the name and the factory of each such field."""
     kind: Any = type(value)

@@ -30,6 +30,22 @@ class Note:
     content: Any
 
 
+@dataclass(slots=True)
+class Slotted:
+    content: Any
+
+
+@dataclass
+class Memo:
+    content: Any
+
+
+@pytest.fixture(autouse=True)
+def small_blocks(monkeypatch):
+    monkeypatch.setattr(lists, "_BLOCK_ITEMS", 4)
+    monkeypatch.setattr(lists, "_CHEAP_IMAGE_BYTES", 0)
+
+
 TEXT = 'é"\n' * 100
 BUILT_IN = [1, 1.0, True, "1", None, 0.0, -0.0, {1: 2}, {"1": 2}, [1], {"b": 1, "a": 2}]
 OBJECTS = [(1,), 2**70, b"1", datetime(2026, 1, 1, tzinfo=UTC), uuid.UUID(int=1), Note(1)]
@@ -80,6 +96,46 @@ def test_only_new_messages_are_encoded_for_the_released_digest(monkeypatch, kind
     monkeypatch.setattr(data, "encode_plain", lambda one: texts.append(encode(one)) or texts[-1])
     assert digest_of(messages, application) == released
     assert "".join(texts).count(encode(TEXT)) == 1
+
+
+@pytest.mark.parametrize(
+    ("message", "change"),
+    [
+        ({"a": 1}, lambda one: one.update(a=True)),
+        ({"a": 1}, lambda one: one.update(b=1)),
+        ({"a": 1}, lambda one: one.clear()),
+        ({1: 1}, lambda one: one.update({True: one.pop(1)})),
+        ({"a": 1, "b": 1}, lambda one: one.update(a=one.pop("a"))),
+        ([[1], []], lambda one: one[1].append(one[0].pop())),
+        (({"a": [1]},), lambda one: one[0]["a"].append(1)),
+        (bytearray(1), lambda one: one.append(1)),
+        (Note(1), lambda one: setattr(one, "other", 1)),
+        (Note(1), lambda one: setattr(one, "__dict__", {"content": 2})),
+        (Note(1), lambda one: setattr(one, "__class__", Memo)),
+        (Slotted(1), lambda one: setattr(one, "content", 2)),
+        (Slotted(1), lambda one: delattr(one, "content")),
+        (Message(content=1), lambda one: setattr(one, "content", 2)),
+        (Message(content=1), lambda one: setattr(one, "extra", 2)),
+    ],
+)
+def test_every_change_of_an_old_message_is_noticed(message, change):
+    application, messages = Application(), [message := copy.deepcopy(message), *[TEXT] * 20]
+    for _ in range(3):
+        image = data.Reader(application).read({"#1": messages}).long_lists.get("#1")
+    change(message)
+    assert not data.Reader(application).has_image(messages, image)
+    assert digest_of(messages, application) == digest_of(messages, Application())
+
+
+@pytest.mark.parametrize("kind", [*KINDS, Slotted])
+def test_old_messages_are_not_copied_again(monkeypatch, kind):
+    application, copied, pack = Application(), [], data.msgpack.packb
+    monkeypatch.setattr(data.msgpack, "packb", lambda x, **kw: copied.extend(x) or pack(x, **kw))
+    messages = [kind(content=[TEXT, {"n": n}]) for n in range(40)]
+    for _ in range(3):
+        copied.clear()
+        digest_of([{"role": "system"}, *messages], application)
+    assert len(copied) == 5  # the block with the new first message, and the incomplete one
 
 
 @pytest.mark.parametrize("kind", KINDS)
