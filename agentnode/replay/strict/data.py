@@ -324,13 +324,12 @@ class Reader:
                 start = len(self._image)
                 text = self._text_or_list(value)
                 images[name] = self._image[start:]
-                if not isinstance(text, str):
-                    long_lists[name] = text.image
-                    if shortcuts is not None and text.needs_shortcut:
-                        texts.append((name, text))
-                        kept[name], has_large_list = value, True
-                        continue
-                    text = text.text
+                long_lists |= {} if isinstance(text, str) else {name: text.image}
+                if not isinstance(text, str) and shortcuts is not None and text.needs_shortcut:
+                    texts.append((name, text))
+                    kept[name], has_large_list = value, True
+                    continue
+                text = text if isinstance(text, str) else text.text
                 if TRACEBACK in text and "agentnode" in text:
                     text = _TRACEBACKS.sub("", text)
                 # A string of another class, such as an enum's member, equals the plain one.

@@ -105,7 +105,7 @@ class RecentLists:
         """Return the encoding of a list with these blocks. `encode` gets the items that are new,
         and whether the whole list is built-in data."""
         image, recent = tuple([one.image for one in blocks]), self._recent
-        is_built_in = all([one.is_built_in for one in blocks])
+        is_built_in = all(one.is_built_in for one in blocks)
         prefixes = (one for one in recent if _begins_with(image, one.image))
         old = next((one for one in prefixes if one.is_built_in is is_built_in), Encoded(False))
         new = old._replace(is_built_in=is_built_in, length=len(items), blocks=blocks, image=image)

@@ -61,7 +61,7 @@ class References:
         try:
             return (
                 are_same(chain.from_iterable(self._containers), self._members)
-                and are_same(map(getitem, self._dicts, self._keys), self._values)
+                and are_same(map(getitem, self._dicts, self._keys, strict=False), self._values)
                 and list(map(len, self._lists)) == self._sizes
                 and all(are_same(map(get, on), old) for get, (on, old) in self._parts.items())
             )

@@ -443,7 +443,7 @@ async def test_a_worker_that_is_lost_soon_after_a_signal_is_counted(allowed, aft
         handle = await run.submit("signal", 1, 5)
         await cluster.advance(0.1)
         await feed(cluster, handle.task_id, "signal")
-        while "begin" not in log:
+        while "begin" not in log:  # noqa: ASYNC110 - virtual time
             await asyncio.sleep(0.0005)
         await asyncio.sleep(after_s)
         workers.kill()
