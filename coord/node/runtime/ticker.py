@@ -36,7 +36,7 @@ class Ticker:
         self._timers = timers
         self._timer: Timer | None = None
         self._timer_due = 0.0
-        self._last_fire = -1.0
+        self._last_tick = -1.0
         self._leading = False
 
     def lead(self) -> None:
@@ -59,7 +59,7 @@ class Ticker:
             self._cancel()
             return
         sleep_s = min((deadline_ms - now_ms) / 1000, _MAX_SLEEP_S)
-        due = max(self._timers.time() + sleep_s, self._last_fire + _MIN_GAP_S)
+        due = max(self._timers.time() + sleep_s, self._last_tick + _MIN_GAP_S)
         if self._timer is not None:
             # A timer that fires early only checks again, which is cheaper than moving it every
             # time.
@@ -73,12 +73,12 @@ class Ticker:
 
     def _fire(self) -> None:
         self._timer = None
-        self._last_fire = self._timers.time()
         now_ms = self._clock.stamp_ms()
         deadline_ms = self._next_deadline_ms(now_ms)
         # The clock stands still while writes are refused. The first accepted entry starts it again.
         due = deadline_ms is not None and deadline_ms <= now_ms
         if due or not self._clock.running:
+            self._last_tick = self._timers.time()  # a timer that fires early delays no tick
             self._propose_empty()
         self.look()
 

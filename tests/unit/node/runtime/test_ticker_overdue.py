@@ -1,8 +1,10 @@
-"""What is overdue already, on the event loop that nodes run on."""
+"""The ticker with deadlines that have passed, and with timers that fire early."""
 
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
@@ -31,3 +33,15 @@ def test_looking_again_while_something_is_overdue() -> None:
 
     with asyncio.Runner(loop_factory=uvloop.Loop) as runner:
         runner.run(overdue())
+
+
+def test_a_timer_that_fires_early_does_not_delay_the_tick() -> None:
+    now_ms, calls, proposed = 0, list[tuple[float, Any]](), list[int]()
+    clock: Any = SimpleNamespace(stamp_ms=lambda: now_ms, running=True)
+    timers: Any = SimpleNamespace(time=lambda: now_ms / 1000, call_at=lambda *a: calls.append(a))
+    Ticker(clock, lambda until_ms: 10, lambda: proposed.append(now_ms), timers).lead()
+    now_ms = 9
+    calls[-1][1]()
+    now_ms = round(calls[-1][0] * 1000)
+    calls[-1][1]()
+    assert proposed == [10]
