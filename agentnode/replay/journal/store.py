@@ -31,6 +31,7 @@ _PAGE_ENTRIES: Final = 1_000
 _BATCH_ITEMS: Final = 500
 _BATCH_BYTES: Final = 1_048_576
 _AGAIN_S: Final = 0.2
+_BRIEFLY_S: Final = 0.005  # about one commit
 _TICK_S: Final = 0.001  # the resolution of the entries' times
 _REPORT_LATE_S: Final = 30.0  # how long after losing its lease a worker still reports effects
 _ENDS: Final = (JournalState.EFFECT_DONE, JournalState.EFFECT_NOT_DONE)
@@ -63,6 +64,7 @@ class Journal:
         self._queue: deque[tuple[Sequence[JournalWrite], OnWritten]] = deque()
         self._deferred: list[JournalWrite] = []  # they precede the queue
         self._sender: asyncio.Task[None] | None = None
+        self.send_timer: asyncio.TimerHandle | None = None  # until a `defer_briefly` is written
         self._lock = asyncio.Lock()
         self._kept: set[asyncio.Task[None]] = set()
         left = held.claim.handover
@@ -95,6 +97,7 @@ class Journal:
     async def new_signals(self) -> list[JournalEntry]:
         """Return the signals that have arrived since the last read, without their values."""
         found: list[JournalEntry] = []
+        await self.write_briefly_deferred()  # it may take a signal
         while page := await self._read(self.length_read, True):
             found += [entry for entry in page if entry.state is JournalState.SIGNAL]
             self.length_read = page[-1].number
@@ -129,6 +132,22 @@ class Journal:
         if self._deferred and self._sender is None:
             self._sender = self.start(self._send_all())
 
+    def defer_briefly(self, item: JournalWrite) -> None:
+        """Do the same as `defer`, but send the item by itself unless a write follows soon."""
+        self._deferred.append(item)
+        self.send_timer = asyncio.get_running_loop().call_later(_BRIEFLY_S, self.send_deferred)
+
+    async def write_briefly_deferred(self) -> None:
+        """Return when the item of `defer_briefly`, if any, has been written."""
+        if self.send_timer is not None:
+            self.send_deferred()
+            await self.drained()
+
+    def _deferred_written(self, _: Written | Exception) -> None:
+        if self.send_timer is not None:
+            self.send_timer.cancel()
+            self.send_timer = None
+
     def withdraw(self, key: str) -> None:
         """Forget a deferred item that another request has recorded, unless it has been sent."""
         if self._deferred and self._deferred[0].key == key:
@@ -147,6 +166,8 @@ class Journal:
     async def write(self, *items: JournalWrite) -> Written:
         """Write items now, regardless of the order, and return the result of the last one."""
         self.writes += 1
+        if self.send_timer is not None:
+            await self.write_briefly_deferred()
         (result,) = await self._send([items])
         if isinstance(result, Exception):
             raise result
@@ -218,6 +239,8 @@ class Journal:
         """The sender may hold the end of an effect that counts on being next. The caller's request
         is counted twice, because it may overtake writes and be overtaken until it is sent."""
         self.writes += 1
+        if self.send_timer is not None:  # `write_briefly_deferred` only waits for the sender
+            self.send_deferred()
         if self._sender is not None and (self._queue or self._deferred):
             await asyncio.sleep(0)
 
@@ -263,7 +286,7 @@ class Journal:
         batch: list[tuple[Sequence[JournalWrite], OnWritten]] = []
         size = count = 0
         if self._deferred:
-            self._queue.appendleft((self._deferred, lambda _: None))
+            self._queue.appendleft((self._deferred, self._deferred_written))
             self._deferred = []
         while self._queue and count < _BATCH_ITEMS:
             count += len(self._queue[0][0])
