@@ -17,7 +17,7 @@ from coord.core.base.levels import DEPTHS_LEVEL, EXACT_RESTORE_LEVEL, OVERRIDES_
 from coord.core.base.names import Name
 from coord.core.base.request import Labels
 from coord.core.scheduling.lanes import Gate, Key
-from coord.core.scheduling.limits import budgets, limits
+from coord.core.scheduling.limits import budgets, limits, rates
 from coord.core.scheduling.limits.breakers import Result, is_quiet_at_ms
 from coord.core.scheduling.limits.depths import DEPTH_LABEL, at_depth, deeper_keys, top_key
 from coord.core.scheduling.limits.limits import (
@@ -30,7 +30,6 @@ from coord.core.scheduling.limits.limits import (
     limit_with,
     parts_row,
 )
-from coord.core.scheduling.limits.rates import recovers_at_ms
 from coord.core.scheduling.needs import Demands
 from coord.core.scheduling.state import KEY_TIMER, SchedulingEvent, SchedulingTables
 
@@ -402,9 +401,14 @@ def look_for(ctx: Context, tables: SchedulingTables, gates: tuple[Gate, ...]) ->
 
 def _tell(ctx: Context, tables: SchedulingTables, waiting: Key) -> None:
     """Tell the gates of a key what room it has."""
+    key, gates = tables.limit_keys.get(waiting.name), waiting.gates
+    if key is None:
+        rooms = [room_of(tables, waiting.name, cost) for cost in gates]
+    else:
+        rooms = limits.rooms(key.limit, Moment(key.seen_ms, 0), key.in_use, gates)
     opened = False
-    for cost, gate in waiting.gates.items():
-        if gate.set_room(room_of(tables, waiting.name, cost)):
+    for gate, room in zip(gates.values(), rooms, strict=True):
+        if room != gate.room and gate.set_room(room):
             opened = True
     if opened:
         ctx.announce(SchedulingEvent.KEY_OPENED, waiting.name[0])
@@ -417,7 +421,7 @@ def _quiet_at_ms(ctx: Context, key: LimitKey, *, waited_for: bool) -> int:
         return _NEVER
     at_ms = limit.paused_until_ms
     if limit.rate is not None:
-        at_ms = max(at_ms, recovers_at_ms(limit.rate))
+        at_ms = max(at_ms, rates.recovers_at_ms(limit.rate))
     if limit.breaker is not None:
         at_ms = max(at_ms, is_quiet_at_ms(limit.breaker))
         if limit.breaker.opens_at_ms and waited_for:  # one of these tasks is to try it
@@ -427,9 +431,12 @@ def _quiet_at_ms(ctx: Context, key: LimitKey, *, waited_for: bool) -> int:
 
 def _opens_at_ms(key: LimitKey, waiting: Key) -> int:
     """The first time at which one of the obstacles to waiting tasks goes by itself."""
-    at = Moment(key.seen_ms, 0)
+    at, rate = Moment(key.seen_ms, 0), key.limit.rate
     first_ms = _NEVER
-    for cost in waiting.gates:
+    if waiting.gates:
+        # Only a rate's time depends on the cost, and the cheapest task that it blocks is first.
+        free = 0 if rate is None else rates.room(rate, key.seen_ms, 1)
+        cost = min([one for one in waiting.gates if one > free] or waiting.gates)
         for one in limits.obstacles(key.limit, at, key.in_use, cost):
             if one.opens_in_ms is not None and one.kind != "budget":  # which has its own timer
                 first_ms = min(first_ms, key.seen_ms + one.opens_in_ms)

@@ -10,6 +10,8 @@ breaker counts something, it is paused, or a ready task costs more than its whol
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from coord.common.records import NamedTuple, dataclass
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row
@@ -161,6 +163,23 @@ def room(limit: Limit, at: Moment, in_use: int, cost: int, *, together: bool = F
         tried = breakers.room(limit.breaker, at.now_ms)
         most = min(most, UNBOUNDED if tried and together else tried)
     return most
+
+
+def rooms(limit: Limit, at: Moment, in_use: int, costs: Collection[int]) -> list[int]:
+    """Return `room` for each of many costs. Most take only a division of the free units."""
+    free = [] if limit.slots is None else [max(0, limit.slots - in_use)]
+    if limit.rate is not None:
+        free.append(rates.room(limit.rate, at.now_ms, 1))
+    if limit.budget is not None:
+        free.append(budgets.room(limit.budget, at.wall_ms, in_use, 1))
+    most = room(limit, at, in_use, 1)
+    if not free:
+        return [most] * len(costs)
+    units = min(free)
+    found = [min(units // cost, most) for cost in costs]
+    if limit.rate is not None and units >= limit.rate.burst:  # a larger cost may then run alone
+        return [n or room(limit, at, in_use, cost) for n, cost in zip(found, costs, strict=True)]
+    return found
 
 
 def obstacles(limit: Limit, at: Moment, in_use: int, cost: int) -> list[Obstacle]:
