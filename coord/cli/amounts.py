@@ -10,9 +10,9 @@ from typing import Final
 
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import pairs
-from coord.client import Rate
 from coord.common.durations import parse_ms
-from coord.workflow.requirements import requirement_of
+lazy from coord.client import Rate
+lazy from coord.workflow.requirements import requirement_of
 
 AMOUNT: Final = (1 << 53) - 1  # the largest one
 _UNITS_BYTES: Final = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4}

@@ -31,6 +31,7 @@ from coord.common.terminal.options import version_of
 from coord.common.terminal.text import os_reason
 from coord.node.recovery.errors import RecoveryError
 from coord.storage.backup.errors import BackupError
+lazy from coord.client.transport.errors import CoordError
 
 # "\b" keeps the lines of the next paragraph as they are.
 _INTRODUCTION = """A replicated coordination store for fleets of agents.
@@ -48,6 +49,11 @@ class LazyCommands(PlainGroup):
     def list_commands(self, ctx: Any) -> list[str]:
         """Return the names of all commands."""
         return list(MODULES)
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Parse the common options. For the first of them, typer imports Pydantic."""
+        with without_collections():
+            return super().parse_args(ctx, args)
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the commands by section, without importing any, and then the options."""
@@ -129,8 +135,6 @@ def _run_explained() -> int:
     except CommandError, WrongUsageError:
         raise
     except Exception as error:
-        from coord.client.transport.errors import CoordError  # not every command loads the client
-
         if isinstance(error, CoordError):
             raise explain(error) from error
         raise

@@ -7,9 +7,16 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from coord.cli.output import Lines
-from coord.client import Client, CoordError, Task, TaskState
-from coord.client.diagnosis import error_texts
-from coord.client.diagnosis.failures import (
+from coord.common.advice import cited, command_line, in_quotes
+from coord.common.causes import (
+    NOT_CAUSED_BY_CODE,
+    RERUN_AFTER_LOST_LOCK,
+    ReturnCause,
+    keep_condition,
+)
+lazy from coord.client import Client, CoordError, Task, TaskState
+lazy from coord.client.diagnosis import error_texts
+lazy from coord.client.diagnosis.failures import (
     MAX_DEPTH,
     Failure,
     dead_offsets,
@@ -17,24 +24,17 @@ from coord.client.diagnosis.failures import (
     failed_receiver,
     has_failed,
 )
-from coord.client.diagnosis.releases import is_pinned
-from coord.client.diagnosis.runs import AnyRun, described, id_of, read_run
-from coord.client.diagnosis.waits import find_held_descendant
-from coord.client.mailboxes.types import MAILBOX_LABEL
-from coord.client.tasks.paid_steps import paid_notice
-from coord.client.tasks.parked import (
+lazy from coord.client.diagnosis.releases import is_pinned
+lazy from coord.client.diagnosis.runs import AnyRun, described, id_of, read_run
+lazy from coord.client.diagnosis.waits import find_held_descendant
+lazy from coord.client.mailboxes.types import MAILBOX_LABEL
+lazy from coord.client.tasks.paid_steps import paid_notice
+lazy from coord.client.tasks.parked import (
     can_help,
     changes_unfinished_effect,
     consequences,
     is_resolvable,
     reason_text,
-)
-from coord.common.advice import cited, command_line, in_quotes
-from coord.common.causes import (
-    NOT_CAUSED_BY_CODE,
-    RERUN_AFTER_LOST_LOCK,
-    ReturnCause,
-    keep_condition,
 )
 
 _MAX_CONSEQUENCES: Final = 12

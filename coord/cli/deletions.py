@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from coord.cli.exits import CommandError
 from coord.cli.output import Output, note
 from coord.cli.remote import Remote
-from coord.client import Client, CoordError
+lazy from coord.client import Client, CoordError
 
 
 @dataclass(slots=True)

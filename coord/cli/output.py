@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from rich.text import Text
+lazy from rich.text import Text
 
 from coord.cli.common import Format
 from coord.cli.exits import USAGE, CommandError

@@ -17,21 +17,21 @@ from coord.cli.selectors import refuse_empty_selectors
 from coord.cli.task_ids import with_task_ids
 from coord.cli.unreachable import no_node_text
 from coord.cli.values import is_endpoint, text_argument
-from coord.client import Client
-from coord.client.embedded_store import store_for_command
-from coord.client.transport.errors import (
-    CoordError,
-    DeadlineError,
-    NoLeaderError,
-    TooStaleError,
-    UnavailableError,
-)
+from coord.client.client import Client
 from coord.common.advice import Option, command_line, has_command
 from coord.common.terminal.help import PlainCommand, PlainGroup
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 from coord.embedded.directory import directory_of
 from coord.security.credentials import Origin, origin_of
+lazy from coord.client.embedded_store import store_for_command
+lazy from coord.client.transport.errors import (
+    CoordError,
+    DeadlineError,
+    NoLeaderError,
+    TooStaleError,
+    UnavailableError,
+)
 
 DEFAULT_TIMEOUT_MS = 10_000
 LOOK_MS = 1_000

@@ -7,8 +7,8 @@ from typing import Annotated, Any
 
 import typer
 
-from coord.client import Stale
 from coord.common.terminal.options import whole
+lazy from coord.client import Stale
 
 HoweverOld = Annotated[
     bool,

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from coord.cli.exits import CommandError
-from coord.client import Client, PermissionDeniedError, Task
+lazy from coord.client import Client, PermissionDeniedError, Task
 
 _TASK_ID: Final = re.compile(r"t[0-9]+")
 _PAGE_TASKS: Final = 1_000

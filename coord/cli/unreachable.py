@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from coord.client.transport.errors import UnavailableError
+lazy from coord.client.transport.errors import UnavailableError
 
 
 def no_node_text(endpoints: str, error: UnavailableError, advice: str = "") -> str:

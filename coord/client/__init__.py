@@ -14,8 +14,8 @@ from __future__ import annotations
 
 # This comes first, because gRPC reads this setting when it is imported.
 import coord.client.transport.fork_support  # noqa: F401
-from coord.client.approval_types import TaskApproval
-from coord.client.auth_types import (
+lazy from coord.client.approval_types import TaskApproval
+lazy from coord.client.auth_types import (
     AuditPage,
     AuditRecord,
     Binding,
@@ -26,10 +26,10 @@ from coord.client.auth_types import (
     TokenInfo,
     User,
 )
-from coord.client.blob_types import BlobInfo
-from coord.client.boards.boards import Board
-from coord.client.boards.types import BoardAuthor, BoardEntry, BoardInfo
-from coord.client.bulk.types import (
+lazy from coord.client.blob_types import BlobInfo
+lazy from coord.client.boards.boards import Board
+lazy from coord.client.boards.types import BoardAuthor, BoardEntry, BoardInfo
+lazy from coord.client.bulk.types import (
     BulkAction,
     BulkFailure,
     BulkPlan,
@@ -37,8 +37,7 @@ from coord.client.bulk.types import (
     TaskFilter,
     WorkflowFilter,
 )
-from coord.client.client import Client
-from coord.client.cluster_types import (
+lazy from coord.client.cluster_types import (
     BackupStatus,
     ClusterStatus,
     FeatureLevel,
@@ -53,10 +52,10 @@ from coord.client.cluster_types import (
     Quota,
     ResourceUsage,
 )
-from coord.client.deployment_types import AppVersion, Deployment, KeptRelease, UpgradeResult
-from coord.client.family_types import Child, Parent, Relatives
-from coord.client.history.costs import ChargeTotal, Cost, CostReport, ModelCall
-from coord.client.history.types import (
+lazy from coord.client.deployment_types import AppVersion, Deployment, KeptRelease, UpgradeResult
+lazy from coord.client.family_types import Child, Parent, Relatives
+lazy from coord.client.history.costs import ChargeTotal, Cost, CostReport, ModelCall
+lazy from coord.client.history.types import (
     HistoryGap,
     HistoryStatus,
     Run,
@@ -64,7 +63,7 @@ from coord.client.history.types import (
     RunDetails,
     RunPage,
 )
-from coord.client.journal_types import (
+lazy from coord.client.journal_types import (
     Handover,
     JournalEntry,
     JournalResult,
@@ -72,12 +71,12 @@ from coord.client.journal_types import (
     JournalWrite,
     RunChange,
 )
-from coord.client.keys.leases import HeldLease, KeyLease, LeaseInfo
-from coord.client.keys.watch import Watch, WatchEvent
-from coord.client.kv import Compare, Delete, Get, Put, Txn, prefix_end
-from coord.client.locks import LockExplanation, LockGrant, LockSet, WaitLink
-from coord.client.mailboxes.types import MailboxAgent, MailboxInfo, MailboxMessage
-from coord.client.output_types import (
+lazy from coord.client.keys.leases import HeldLease, KeyLease, LeaseInfo
+lazy from coord.client.keys.watch import Watch, WatchEvent
+lazy from coord.client.kv import Compare, Delete, Get, Put, Txn, prefix_end
+lazy from coord.client.locks import LockExplanation, LockGrant, LockSet, WaitLink
+lazy from coord.client.mailboxes.types import MailboxAgent, MailboxInfo, MailboxMessage
+lazy from coord.client.output_types import (
     OutputChunk,
     OutputEnd,
     OutputEvent,
@@ -85,10 +84,11 @@ from coord.client.output_types import (
     OutputReset,
     TreeEvent,
 )
-from coord.client.primitives.barriers import BarrierPass
-from coord.client.primitives.fences import Fence
-from coord.client.schedules.types import Overlap, Schedule
-from coord.client.scheduling_types import (
+lazy from coord.client.preloaded import Client
+lazy from coord.client.primitives.barriers import BarrierPass
+lazy from coord.client.primitives.fences import Fence
+lazy from coord.client.schedules.types import Overlap, Schedule
+lazy from coord.client.scheduling_types import (
     ActivityPoint,
     Blocker,
     Breaker,
@@ -105,10 +105,10 @@ from coord.client.scheduling_types import (
     WorkerInfo,
     WorkerLoad,
 )
-from coord.client.task_spec import TaskOptions, TaskSpec
-from coord.client.tasks.task_types import TaskType
-from coord.client.tasks.work import Work
-from coord.client.topics.types import (
+lazy from coord.client.task_spec import TaskOptions, TaskSpec
+lazy from coord.client.tasks.task_types import TaskType
+lazy from coord.client.tasks.work import Work
+lazy from coord.client.topics.types import (
     DeadLetter,
     Delivery,
     MessagePage,
@@ -120,8 +120,8 @@ from coord.client.topics.types import (
     TopicMessage,
     TopicSettings,
 )
-from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
-from coord.client.transport.errors import (
+lazy from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
+lazy from coord.client.transport.errors import (
     BackupFailedError,
     BusyError,
     ClientClosedError,
@@ -150,8 +150,8 @@ from coord.client.transport.errors import (
     ValueLostError,
     WorkflowFailedError,
 )
-from coord.client.transport.stale import Stale
-from coord.client.types import (
+lazy from coord.client.transport.stale import Stale
+lazy from coord.client.types import (
     ClaimedTask,
     ConcurrencyStrategy,
     DeleteResult,
@@ -184,7 +184,7 @@ from coord.client.types import (
     TaskState,
     TxnResult,
 )
-from coord.client.workflow_types import (
+lazy from coord.client.workflow_types import (
     Between,
     DefinitionInfo,
     NodeReason,
@@ -199,9 +199,9 @@ from coord.client.workflow_types import (
     WorkflowNode,
     WorkflowState,
 )
-from coord.common.causes import Lead
-from coord.security.credentials import Credentials
-from coord.storage.backup.manifest import BackupInfo, Manifest
+lazy from coord.common.causes import Lead
+lazy from coord.security.credentials import Credentials
+lazy from coord.storage.backup.manifest import BackupInfo, Manifest
 
 __all__ = [
     "DEFAULT_ENDPOINTS",

@@ -1,4 +1,5 @@
-"""The `Client` class."""
+"""The `Client` class. Each service, such as `client.tasks`, is imported and created on first use,
+so a short command loads only those that it calls. See `coord.client.preloaded` for programs."""
 
 from __future__ import annotations
 
@@ -7,47 +8,48 @@ import os
 import socket
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
+from functools import cached_property
 from types import TracebackType
 from typing import Final
 
-from coord.client.auth import Auth
-from coord.client.backups import Backups
-from coord.client.blobs.blobs import Blobs
-from coord.client.boards.boards import Boards
-from coord.client.bulk.bulk import Bulk
-from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
-from coord.client.deployments import Deployments
 from coord.client.durations import Duration, to_ms
-from coord.client.history.history import History
-from coord.client.journal import Journal
-from coord.client.keys.leases import Leases
-from coord.client.kv import Kv
-from coord.client.limits import Limits
-from coord.client.locks import Locks
-from coord.client.mailboxes.mailboxes import Mailboxes
 from coord.client.name_lists import name_list
-from coord.client.output_types import TreeEvent
-from coord.client.primitives.barriers import Barriers
-from coord.client.primitives.elections import Elections
-from coord.client.primitives.grants import Grants
-from coord.client.primitives.groups import Groups
-from coord.client.primitives.semaphores import Semaphores
-from coord.client.runs.trees import TreeReading
-from coord.client.schedules.schedules import Schedules
 from coord.client.session import SessionKeeper, SessionOptions, Writer
-from coord.client.sessions import Sessions
-from coord.client.tasks.queues import Queues
-from coord.client.tasks.tasks import Tasks
-from coord.client.topics.topics import Topics
 from coord.client.transport.access import reach
 from coord.client.transport.discovery import Discovery
 from coord.client.transport.forks import check_new, forks
 from coord.client.transport.retry import Caller
-from coord.client.workers import Workers
-from coord.client.workflows.workflows import Workflows
 from coord.embedded.directory import directory_of
 from coord.security.credentials import Given
+lazy from coord.client.auth import Auth
+lazy from coord.client.backups import Backups
+lazy from coord.client.blobs.blobs import Blobs
+lazy from coord.client.boards.boards import Boards
+lazy from coord.client.bulk.bulk import Bulk
+lazy from coord.client.cluster import Cluster
+lazy from coord.client.deployments import Deployments
+lazy from coord.client.history.history import History
+lazy from coord.client.journal import Journal
+lazy from coord.client.keys.leases import Leases
+lazy from coord.client.kv import Kv
+lazy from coord.client.limits import Limits
+lazy from coord.client.locks import Locks
+lazy from coord.client.mailboxes.mailboxes import Mailboxes
+lazy from coord.client.output_types import TreeEvent
+lazy from coord.client.primitives.barriers import Barriers
+lazy from coord.client.primitives.elections import Elections
+lazy from coord.client.primitives.grants import Grants
+lazy from coord.client.primitives.groups import Groups
+lazy from coord.client.primitives.semaphores import Semaphores
+lazy from coord.client.runs.trees import TreeReading
+lazy from coord.client.schedules.schedules import Schedules
+lazy from coord.client.sessions import Sessions
+lazy from coord.client.tasks.queues import Queues
+lazy from coord.client.tasks.tasks import Tasks
+lazy from coord.client.topics.topics import Topics
+lazy from coord.client.workers import Workers
+lazy from coord.client.workflows.workflows import Workflows
 
 # gRPC reports the end of cancelled calls to the event loop a moment later. If the loop is closed by
 # then, as at the end of asyncio.run, a traceback appears on standard error.
@@ -125,32 +127,110 @@ class Client:
         self._core = ClientContext(
             caller, keeper, writer, timeout_ms, options.name, made_after_forks=forks()
         )
-        self.tasks = Tasks(self._core)
-        self.queues = Queues(self._core)
-        self.workflows = Workflows(self._core)
-        self.topics = Topics(self._core)
-        self.bulk = Bulk(self._core)
-        self.history = History(self._core)
-        self.journal = Journal(self._core)
-        self.limits = Limits(self._core)
-        self.workers = Workers(self._core)
-        self.deployments = Deployments(self._core)
-        self.schedules = Schedules(self._core)
-        grants = Grants(self._core)
-        self.locks = Locks(self._core, grants)
-        self.semaphores = Semaphores(self._core, grants)
-        self.barriers = Barriers(self._core, grants)
-        self.elections = Elections(self._core, grants)
-        self.groups = Groups(self._core, grants)
-        self.mailboxes = Mailboxes(self._core, self.topics)
-        self.kv = Kv(self._core)
-        self.leases = Leases(self._core)
-        self.blobs = Blobs(self._core)
-        self.boards = Boards(self._core)
-        self.sessions = Sessions(self._core)
-        self.cluster = Cluster(self._core)
-        self.backups = Backups(self._core)
-        self.auth = Auth(self._core)
+
+    @cached_property
+    def tasks(self) -> Tasks:
+        return Tasks(self._core)
+
+    @cached_property
+    def queues(self) -> Queues:
+        return Queues(self._core)
+
+    @cached_property
+    def workflows(self) -> Workflows:
+        return Workflows(self._core)
+
+    @cached_property
+    def topics(self) -> Topics:
+        return Topics(self._core)
+
+    @cached_property
+    def bulk(self) -> Bulk:
+        return Bulk(self._core)
+
+    @cached_property
+    def history(self) -> History:
+        return History(self._core)
+
+    @cached_property
+    def journal(self) -> Journal:
+        return Journal(self._core)
+
+    @cached_property
+    def limits(self) -> Limits:
+        return Limits(self._core)
+
+    @cached_property
+    def workers(self) -> Workers:
+        return Workers(self._core)
+
+    @cached_property
+    def deployments(self) -> Deployments:
+        return Deployments(self._core)
+
+    @cached_property
+    def schedules(self) -> Schedules:
+        return Schedules(self._core)
+
+    @cached_property
+    def locks(self) -> Locks:
+        return Locks(self._core, self._grants)
+
+    @cached_property
+    def semaphores(self) -> Semaphores:
+        return Semaphores(self._core, self._grants)
+
+    @cached_property
+    def barriers(self) -> Barriers:
+        return Barriers(self._core, self._grants)
+
+    @cached_property
+    def elections(self) -> Elections:
+        return Elections(self._core, self._grants)
+
+    @cached_property
+    def groups(self) -> Groups:
+        return Groups(self._core, self._grants)
+
+    @cached_property
+    def mailboxes(self) -> Mailboxes:
+        return Mailboxes(self._core, self.topics)
+
+    @cached_property
+    def kv(self) -> Kv:
+        return Kv(self._core)
+
+    @cached_property
+    def leases(self) -> Leases:
+        return Leases(self._core)
+
+    @cached_property
+    def blobs(self) -> Blobs:
+        return Blobs(self._core)
+
+    @cached_property
+    def boards(self) -> Boards:
+        return Boards(self._core)
+
+    @cached_property
+    def sessions(self) -> Sessions:
+        return Sessions(self._core)
+
+    @cached_property
+    def cluster(self) -> Cluster:
+        return Cluster(self._core)
+
+    @cached_property
+    def backups(self) -> Backups:
+        return Backups(self._core)
+
+    @cached_property
+    def auth(self) -> Auth:
+        return Auth(self._core)
+
+    @cached_property
+    def _grants(self) -> Grants:
+        return Grants(self._core)
 
     @property
     def endpoints(self) -> tuple[str, ...]:
@@ -201,7 +281,8 @@ class Client:
         """End the session and close all connections. Calls in flight fail immediately with
         ClientClosedError, or with OutcomeUnknownError if they may have taken effect. Closing again
         has no effect."""
-        if not self._core.closed and self._core.made_after_forks == forks():
+        created = vars(self)
+        if "topics" in created and not self._core.closed and self._core.made_after_forks == forks():
             await self.topics._stop_consumers()  # first, because it needs the session
         if self._core.closed:
             return
@@ -209,12 +290,11 @@ class Client:
         if self._core.made_after_forks != forks():
             return  # everything belongs to the parent
         await self._core.caller.close()
-        await self.tasks._close()
-        await self.topics._close()
-        await self.journal._close()
-        await self.locks._close()
-        await self.kv._close()
-        await self.leases._close()
+        for name in ("tasks", "topics", "journal", "kv", "leases"):
+            if name in created:
+                await created[name]._close()
+        if "_grants" in created:
+            await self._grants.close()
         await self._core.keeper.close(end_session=self._end_session)
         await self._discovery.close()
         await asyncio.sleep(_LAST_EVENTS_S)

@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
+from functools import cached_property
 
 from coord.client.durations import Duration, to_ms
 from coord.client.session import SessionKeeper, Writer
-from coord.client.tasks.cleanup import TaskCleanup
 from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import ClientClosedError
 from coord.client.transport.forks import check_same_process
 from coord.client.transport.long_polls import LongPolls
 from coord.client.transport.retry import Caller, Deadline
-from coord.client.transport.shared_waits import SharedWaits
 from coord.client.transport.stale import Stale
-from coord.common.records import dataclass
 from coord.pb import common_pb2
+lazy from coord.client.tasks.cleanup import TaskCleanup
+lazy from coord.client.transport.shared_waits import SharedWaits
 
 
-@dataclass(slots=True)
+@dataclass
 class ClientContext:
     """The wired-up middle of a client. It is made on the client's event loop, and closed with the
     client."""
@@ -34,13 +34,17 @@ class ClientContext:
     # Receives the revision of each request that deletes a prefix or a queue; 0 if it is unknown.
     on_deletion: Callable[[int], None] | None = None
     polls: LongPolls = field(init=False)
-    waits: SharedWaits = field(init=False)
-    task_cleanup: TaskCleanup = field(init=False)
 
     def __post_init__(self) -> None:
         self.polls = LongPolls(self.caller)
-        self.waits = SharedWaits(self.polls)
-        self.task_cleanup = TaskCleanup(self.caller, self.keeper, self.writer, self.timeout_ms)
+
+    @cached_property
+    def waits(self) -> SharedWaits:
+        return SharedWaits(self.polls)
+
+    @cached_property
+    def task_cleanup(self) -> TaskCleanup:
+        return TaskCleanup(self.caller, self.keeper, self.writer, self.timeout_ms)
 
     def deadline(self, timeout_ms: Duration | None, *, wait_ms: int = 0) -> Deadline:
         """Return the deadline of a call that starts now. Raises ClientClosedError when the call

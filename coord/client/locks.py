@@ -234,9 +234,6 @@ class Locks(Primitive):
             stack.callback(lost.end)
             yield LockSet(grants, lost)
 
-    async def _close(self) -> None:
-        await self._grants.close()
-
 
 class _AnyLost(LostEvent):
     """An event that is set when any of several is."""

@@ -15,13 +15,13 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar
 
 from coord.client.family_types import NO_RELATIVES, Relatives
-from coord.client.journal_types import Handover
-from coord.client.scheduling_types import Blocker
-from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.transport.errors import CoordError
 from coord.common.causes import NO_LEAD, Lead
 from coord.common.records import dataclass
-from coord.pb.workflow_pb2 import WorkflowPart
+lazy from coord.client.journal_types import Handover
+lazy from coord.client.scheduling_types import Blocker
+lazy from coord.client.task_spec import TaskOptions, TaskSpec
+lazy from coord.pb.workflow_pb2 import WorkflowPart
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -18,7 +18,7 @@ from agentnode.cli import app as agentnode_app
 from chaos.cli import app as chaos_app
 from coord.cli.app import whole_app
 from scripts.lib.public_api.commands import command_lines
-from scripts.lib.public_api.names import module_lines
+from scripts.lib.public_api.names import cached_attributes, module_lines
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = ROOT / "docs" / "api"
@@ -55,7 +55,8 @@ def differences(wanted: dict[str, str], folder: Path = FOLDER) -> str:
 
 
 def _parts(client: object) -> dict[str, type]:
-    return {f"client.{n}": type(part) for n, part in vars(client).items() if n[0] != "_"}
+    names = cached_attributes(coord.client.Client)  # the blocking client has the same services
+    return {f"client.{name}": type(getattr(client, name)) for name in names}
 
 
 def _blocking_parts() -> dict[str, type]:

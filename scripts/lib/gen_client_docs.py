@@ -16,6 +16,7 @@ from coord.client.tasks.tasks import Tasks
 from coord.client.tasks.work import Work
 from coord.client.transport import errors
 from scripts.lib.docstrings import code, paragraphs
+from scripts.lib.gen_sync_client import parts_of
 
 INTRODUCTION = """\
 # Client reference
@@ -30,12 +31,11 @@ def _services() -> dict[str, type]:
     """Return the classes by the way in which users reach them, in the order of the page. `work` and
     `watch` come after the classes that make them."""
     found: dict[str, type] = {"Client": Client}
-    for name, part in vars(Client("127.0.0.1:7400")).items():
-        if not name.startswith("_"):
-            found[f"client.{name}"] = type(part)
-            found |= {"work": Work} if isinstance(part, Tasks) else {}
-            found |= {"board": coord.client.Board} if name == "boards" else {}
-            found |= {"watch": coord.client.Watch} if name == "kv" else {}
+    for name, kind in parts_of(Client("127.0.0.1:7400")).items():
+        found[f"client.{name}"] = kind
+        found |= {"work": Work} if kind is Tasks else {}
+        found |= {"board": coord.client.Board} if name == "boards" else {}
+        found |= {"watch": coord.client.Watch} if name == "kv" else {}
     return found
 
 

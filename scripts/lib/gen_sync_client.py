@@ -14,6 +14,7 @@ from types import ModuleType
 
 from coord.client.client import Client
 from scripts.lib.formatting import ROOT, formatted
+from scripts.lib.public_api.names import cached_attributes
 from scripts.lib.sync_client.source import ByHand, CannotGenerateError, Source, by_hand
 from scripts.lib.sync_client.writer import MARK, ModuleWriter
 
@@ -27,8 +28,8 @@ def modules() -> dict[str, str]:
 
 
 def parts_of(client: object) -> dict[str, type]:
-    """Return the classes of a client's public attributes, by the names of these."""
-    return {name: type(part) for name, part in vars(client).items() if name[0] != "_"}
+    """Return the classes of a client's services, by the names of their attributes."""
+    return {name: type(getattr(client, name)) for name in cached_attributes(type(client))}
 
 
 def generate(client: type, parts: Mapping[str, type]) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import subprocess
@@ -13,6 +14,7 @@ import pytest
 import agentnode
 from bench.profiling.startup import PROGRAMS, ROOT
 from coord.node.rpc.version import VERSION
+from tests.support.client import fake_cluster
 
 FEATURE_LEVELS = {"coord.core.base", "coord.core.base.levels"}  # all that clients need of the core
 SERVER = {"coord.node.rpc", "cryptography", "prometheus_client"}
@@ -49,6 +51,54 @@ def test_a_process_loads_only_what_it_needs(name):
     assert not loaded & (UNWANTED[name] | RARELY_NEEDED)
     if name != "node":
         assert {one for one in loaded if one.startswith("coord.core.")} <= FEATURE_LEVELS
+
+
+COMMAND = """
+import atexit, sys
+from coord.cli.main import main
+
+atexit.register(lambda: print(*sys.modules))
+main()
+"""
+
+
+@pytest.mark.parametrize(
+    ("command", "service", "most"),
+    [
+        ("kv get --prefix a", "coord.client.kv", 140),
+        ("task submit -q jobs --payload a", "coord.client.tasks.tasks", 270),
+    ],
+)
+async def test_a_short_command_loads_only_the_service_that_it_calls(command, service, most):
+    async with fake_cluster() as (node,):
+        words = [*command.split(), "--endpoints", node.address]
+        loaded = set((await asyncio.to_thread(python, "-c", COMMAND, *words)).stdout.split())
+    assert service in loaded
+    assert not loaded & {"coord.client.preloaded", "coord.client.topics.topics", "rich.console"}
+    assert sum(one.startswith("coord.") for one in loaded) <= most
+
+
+LATE_IMPORTS = """
+import sys
+from {package} import Client
+
+before = set(sys.modules)
+for name in sorted(before):
+    module = sys.modules[name]
+    # These two defer slow libraries that few programs need.
+    if name.startswith("coord.client") and not name.endswith(("boards.values", "compression")):
+        for attribute in list(vars(module)):
+            getattr(module, attribute)
+print(*set(sys.modules) - before)
+"""
+
+
+@pytest.mark.parametrize(
+    "package", ["coord.client", pytest.param("coord.client.sync", marks=pytest.mark.slow)]
+)
+def test_a_program_gets_the_client_with_its_lazy_imports_loaded(package):
+    late = python("-c", LATE_IMPORTS.format(package=package)).stdout.split()
+    assert not late, "add these to coord/client/preloaded.py"
 
 
 FIRST_RUN = """

@@ -15,10 +15,10 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.tasks.views import moment
-from coord.client import AuditRecord, Client
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
 from coord.common.textfiles import read_lines
+lazy from coord.client import AuditRecord, Client
 
 app = group("audit", "Audit log of administrative and denied calls.")
 

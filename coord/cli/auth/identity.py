@@ -17,8 +17,6 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note
 from coord.cli.remote import Remote, remote
 from coord.cli.tasks.views import moment
-from coord.client import Binding
-from coord.client.transport.roots import roots_of, unverified_fingerprint
 from coord.security.credentials import (
     SECRET_VARIABLES,
     Credentials,
@@ -26,6 +24,8 @@ from coord.security.credentials import (
     save_credentials,
 )
 from coord.security.identity import Holder
+lazy from coord.client import Binding
+lazy from coord.client.transport.roots import roots_of, unverified_fingerprint
 
 
 def register(app: typer.Typer) -> None:

@@ -8,8 +8,8 @@ import typer
 
 from coord.cli.output import Column, as_text
 from coord.cli.remote import Remote, Revision, group, remote
-from coord.client import NotFoundError, Role, Rule
-from coord.client.auth_types import rule_texts
+lazy from coord.client import NotFoundError, Role, Rule
+lazy from coord.client.auth_types import rule_texts
 
 app = group("role", "Roles: what users may do.")
 

@@ -13,9 +13,9 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column
 from coord.cli.remote import Remote, group, remote
 from coord.cli.tasks.views import moment
-from coord.client import Client, NewToken, TokenInfo
 from coord.common.terminal.options import whole
 from coord.security.credentials import save_credentials
+lazy from coord.client import Client, NewToken, TokenInfo
 
 app = group("token", "Tokens for programs, agents and new nodes.")
 

@@ -15,9 +15,9 @@ from coord.cli.auth.passwords import ask_password
 from coord.cli.output import Column
 from coord.cli.remote import Remote, Revision, group, remote
 from coord.cli.tasks.bulk_actions import confirm
-from coord.client import Binding, Client, FailedPreconditionError, User
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import whole
+lazy from coord.client import Binding, Client, FailedPreconditionError, User
 
 app = group("user", "Users of a secured cluster.")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Annotated
 
 from coord.cli.remote import Remote, group, remote
-from coord.client import FeatureLevel
 from coord.common.terminal.options import whole
+lazy from coord.client import FeatureLevel
 
 app = group("cluster", "Cluster settings.")
 level_app = group(

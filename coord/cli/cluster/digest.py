@@ -9,8 +9,8 @@ import typer
 from coord.cli.exits import UNREACHABLE, CommandError
 from coord.cli.output import Column
 from coord.cli.remote import Remote, remote
-from coord.client import NodeDigest
-from coord.client.digests import at_one_index, disagreement
+lazy from coord.client import NodeDigest
+lazy from coord.client.digests import at_one_index, disagreement
 
 SHOWN = 16
 

@@ -25,20 +25,20 @@ from coord.cli.cluster.doctor_checks import (
 from coord.cli.exits import REFUSED
 from coord.cli.output import Output
 from coord.cli.remote import Remote, remote
-from coord.client import Client
-from coord.client.auth_types import TokenInfo, User
-from coord.client.diagnosis.split_brain import compare_histories
-from coord.client.diagnosis.unserved import unserved_runs
-from coord.client.owned.unowned import unowned_data
-from coord.client.tasks.parked import count_parked
-from coord.client.tasks.stalled import runs_with_stalled_cleanups
-from coord.client.transport.errors import (
+from coord.common.terminal.text import counted
+lazy from coord.client import Client
+lazy from coord.client.auth_types import TokenInfo, User
+lazy from coord.client.diagnosis.split_brain import compare_histories
+lazy from coord.client.diagnosis.unserved import unserved_runs
+lazy from coord.client.owned.unowned import unowned_data
+lazy from coord.client.tasks.parked import count_parked
+lazy from coord.client.tasks.stalled import runs_with_stalled_cleanups
+lazy from coord.client.transport.errors import (
     CoordError,
     DeadlineError,
     PermissionDeniedError,
     UnavailableError,
 )
-from coord.common.terminal.text import counted
 
 T = TypeVar("T")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from coord.client.cluster_types import NodeDiagnosis
+lazy from coord.client.cluster_types import NodeDiagnosis
 
 _SAME_SETTINGS: Final = "Give every node the same backup settings, and restart this one."
 _SAME_KEY: Final = (

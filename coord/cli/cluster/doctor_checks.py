@@ -15,8 +15,13 @@ from coord.cli.cluster.doctor_backup_settings import differences
 from coord.cli.cluster.doctor_isolation import losing_access
 from coord.cli.cluster.lowest_level import level_problem
 from coord.cli.output import byte_count, duration
-from coord.client.auth_types import TokenInfo, User
-from coord.client.cluster_types import (
+from coord.common.advice import cited
+from coord.common.cron import CronError, calendar_of
+from coord.common.durations import period_text
+from coord.common.terminal.text import counted
+from coord.core.base.levels import CHECKED_BUDGETS_LEVEL, LOWEST_LEVEL, NAMESPACE_ROLES_LEVEL
+lazy from coord.client.auth_types import TokenInfo, User
+lazy from coord.client.cluster_types import (
     ClusterStatus,
     FeatureLevel,
     MemberStatus,
@@ -24,18 +29,13 @@ from coord.client.cluster_types import (
     NodeDiagnosis,
     ObjectCount,
 )
-from coord.client.diagnosis.split_brain import Comparison
-from coord.client.diagnosis.unserved import Unserved
-from coord.client.schedules.types import Schedule
-from coord.client.scheduling_types import LimitBudget, LimitInfo
-from coord.client.tasks.parked import ParkedCounts
-from coord.client.topics.types import TopicInfo
-from coord.client.types import QueueInfo, RetentionPolicy
-from coord.common.advice import cited
-from coord.common.cron import CronError, calendar_of
-from coord.common.durations import period_text
-from coord.common.terminal.text import counted
-from coord.core.base.levels import CHECKED_BUDGETS_LEVEL, LOWEST_LEVEL, NAMESPACE_ROLES_LEVEL
+lazy from coord.client.diagnosis.split_brain import Comparison
+lazy from coord.client.diagnosis.unserved import Unserved
+lazy from coord.client.schedules.types import Schedule
+lazy from coord.client.scheduling_types import LimitBudget, LimitInfo
+lazy from coord.client.tasks.parked import ParkedCounts
+lazy from coord.client.topics.types import TopicInfo
+lazy from coord.client.types import QueueInfo, RetentionPolicy
 
 DAY_MS: Final = 86_400_000
 MIB: Final = 1024 * 1024

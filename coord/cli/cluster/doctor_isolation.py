@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from coord.client.auth_types import User
+lazy from coord.client.auth_types import User
 
 _ALL: Final = "*"
 _WRITERS: Final = frozenset({"worker", "operator", "admin"})

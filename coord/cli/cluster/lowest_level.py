@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.client.cluster_types import FeatureLevel
 from coord.core.base.levels import HIGHEST_LEVEL, LOWEST_LEVEL
+lazy from coord.client.cluster_types import FeatureLevel
 
 _COLD_UPGRADE: Final = (
     "Stop all nodes, and start the new release on each: see docs/operations/upgrading.md first."

@@ -12,10 +12,10 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import is_endpoint
-from coord.client import Member, NotFoundError
-from coord.client.history_copies import wait_for_history_copy
 from coord.common.advice import cited, command_line, in_quotes
 from coord.common.terminal.options import whole
+lazy from coord.client import Member, NotFoundError
+lazy from coord.client.history_copies import wait_for_history_copy
 
 app = group("member", "Cluster membership.")
 

@@ -12,9 +12,9 @@ from coord.cli.cluster.usage import alarm_lines, usage_json, used_by
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import byte_count
 from coord.cli.remote import Remote, group, remote
-from coord.client import Quota
 from coord.common.durations import parse_ms, period_text
 from coord.common.terminal.options import whole
+lazy from coord.client import Quota
 
 app = group("quota", "Size and quotas of the cluster's state.")
 

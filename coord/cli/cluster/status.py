@@ -14,17 +14,17 @@ from coord.cli.cluster.lowest_level import level_problem
 from coord.cli.cluster.usage import alarm_lines, usage_json
 from coord.cli.output import Column, duration, note, utc_time
 from coord.cli.remote import LOOK_MS, Remote, remote
-from coord.client import Client
-from coord.client.cluster_types import BackupStatus, ClusterStatus, MemberStatus
-from coord.client.holdings.listing import Holding, list_holdings
-from coord.client.transport.errors import (
+from coord.core.base.levels import LOWEST_LEVEL
+lazy from coord.client import Client
+lazy from coord.client.cluster_types import BackupStatus, ClusterStatus, MemberStatus
+lazy from coord.client.holdings.listing import Holding, list_holdings
+lazy from coord.client.transport.errors import (
     CoordError,
     DeadlineError,
     PermissionDeniedError,
     UnauthenticatedError,
     UnavailableError,
 )
-from coord.core.base.levels import LOWEST_LEVEL
 
 # A node is there, or it cannot be said yet whether one is.
 SLOW = {"DEADLINE_EXCEEDED", "DEADLINE_TOO_SHORT"}

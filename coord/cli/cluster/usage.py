@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import asdict
 
 from coord.cli.output import byte_count
-from coord.client.cluster_types import ResourceUsage
+lazy from coord.client.cluster_types import ResourceUsage
 
 
 def usage_json(usage: Iterable[ResourceUsage]) -> dict[str, object]:

@@ -29,10 +29,10 @@ from coord.cli.history.views import RUN_ROW, note_gaps, run_row, show_run
 from coord.cli.output import byte_count, note, pairs
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.client import HistoryStatus
 from coord.common.advice import command_line
 from coord.common.durations import period_text
 from coord.common.terminal.options import whole
+lazy from coord.client import HistoryStatus
 
 app = group("history", "Finished tasks and workflows: search, inspect and erase.")
 

@@ -17,10 +17,10 @@ from coord.cli.history.views import note_gaps
 from coord.cli.output import Column, Format, Output, duration, note, pairs, utc_time
 from coord.cli.remote import Remote, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.client import Cost, CostReport
-from coord.client.history.costs import caveats, charge_rows, gap_text, price_text, unknown_text
 from coord.common.months import month_number, month_start_ms
 from coord.common.terminal.options import whole
+lazy from coord.client import Cost, CostReport
+lazy from coord.client.history.costs import caveats, charge_rows, gap_text, price_text, unknown_text
 
 _TABLE_ROWS: Final = 50
 _COLUMNS: Final = (

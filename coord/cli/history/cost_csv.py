@@ -9,8 +9,8 @@ from decimal import Decimal
 from typing import Final
 
 from coord.cli.output import printable
-from coord.client import Cost, CostReport
 from coord.common.terminal.stdout import data_output
+lazy from coord.client import Cost, CostReport
 
 _COUNTS: Final = tuple(name for name in Cost._fields if name != "nano_usd")
 _COLUMNS: Final = ("kind", "usd", *_COUNTS, "budget", "amount")

@@ -31,14 +31,14 @@ from coord.cli.history.filters import (
 from coord.cli.history.views import note_gaps
 from coord.cli.output import note, pairs
 from coord.cli.remote import Remote
-from coord.client import Client, HistoryGap, NotFoundError, RunDetails
-from coord.client.history.detailed import detailed_page
-from coord.client.paging import PAGE_ROWS
-from coord.client.runs.turns import earlier_turns, restarts_in
 from coord.common.atomic_files import replacing
 from coord.common.terminal.options import whole
 from coord.common.terminal.stdout import data_output
 from coord.security.private_files import PRIVATE
+lazy from coord.client import Client, HistoryGap, NotFoundError, RunDetails
+lazy from coord.client.history.detailed import detailed_page
+lazy from coord.client.paging import PAGE_ROWS
+lazy from coord.client.runs.turns import earlier_turns, restarts_in
 
 
 class Form(StrEnum):

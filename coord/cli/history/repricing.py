@@ -8,7 +8,7 @@ from decimal import Decimal, InvalidOperation
 from typing import NamedTuple
 
 from coord.cli.exits import USAGE, CommandError
-from coord.client import Cost, CostReport
+lazy from coord.client import Cost, CostReport
 
 
 class Rates(NamedTuple):

@@ -23,7 +23,8 @@ from coord.cli.workflows.views import (
     node_row,
     whole_json,
 )
-from coord.client import (
+from coord.common.terminal.text import duration, gist
+lazy from coord.client import (
     Client,
     CoordError,
     HistoryGap,
@@ -33,9 +34,8 @@ from coord.client import (
     RunDetails,
     Stale,
 )
-from coord.client.diagnosis.notable import findings_in
-from coord.client.runs.inputs import StepInputs
-from coord.common.terminal.text import duration, gist
+lazy from coord.client.diagnosis.notable import findings_in
+lazy from coord.client.runs.inputs import StepInputs
 
 FromHistory = Annotated[
     bool,

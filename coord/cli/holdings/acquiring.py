@@ -16,12 +16,12 @@ from typing import Final
 
 from coord.cli.output import duration, note
 from coord.cli.remote import Remote
-from coord.client.holdings.paths import worktree_label
-from coord.client.holdings.sessions import HoldingSessions
-from coord.client.holdings.undoing import UndoableSessions
 from coord.common.advice import cited
 from coord.common.terminal.systems import is_posix
 from coord.embedded.repository import current_worktree
+lazy from coord.client.holdings.paths import worktree_label
+lazy from coord.client.holdings.sessions import HoldingSessions
+lazy from coord.client.holdings.undoing import UndoableSessions
 
 _START_CHARS: Final = 1_024  # has the handle, and fits into one atomic write to a pipe
 

@@ -14,11 +14,18 @@ from coord.cli.keys.grants import LONGEST_WAIT_MS, this_process
 from coord.cli.output import Lines, bytes_cell, bytes_json, duration
 from coord.cli.remote import Remote
 from coord.cli.values import log_argument, payload_argument
-from coord.client.holdings.handles import DEFAULT_TTL_MS, Claim, Handle, Handles, LostError, Outcome
-from coord.client.holdings.paths import worktree_label
-from coord.client.holdings.sessions import HoldingSessions
 from coord.common.terminal.options import whole
 from coord.embedded.repository import current_worktree
+lazy from coord.client.holdings.handles import (
+    DEFAULT_TTL_MS,
+    Claim,
+    Handle,
+    Handles,
+    LostError,
+    Outcome,
+)
+lazy from coord.client.holdings.paths import worktree_label
+lazy from coord.client.holdings.sessions import HoldingSessions
 
 HandleText = Annotated[
     str, typer.Argument(metavar="HANDLE", help="The handle that `coord task claim` printed.")

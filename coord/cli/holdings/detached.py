@@ -15,18 +15,18 @@ from coord.cli.exits import LOST, USAGE, CommandError
 from coord.cli.holdings.acquiring import acquiring, reporting
 from coord.cli.output import duration, note
 from coord.cli.remote import Remote
-from coord.client import Client
-from coord.client.embedded_store import store_for_command
-from coord.client.holdings import lock_sets
-from coord.client.holdings.handles import DEFAULT_TTL_MS
-from coord.client.holdings.hook import hook_warning
-from coord.client.holdings.listing import holding_of, lacks_locks, path_holders
-from coord.client.holdings.lock_sets import BusyLockError, Wanted
-from coord.client.holdings.paths import lock_names, repository_paths, worktree_label
-from coord.client.holdings.sessions import CODE, HoldingSessions, find_session
 from coord.common.terminal.text import counted
 from coord.embedded.repository import current_worktree
 from coord.security.credentials import Origin
+lazy from coord.client import Client
+lazy from coord.client.embedded_store import store_for_command
+lazy from coord.client.holdings import lock_sets
+lazy from coord.client.holdings.handles import DEFAULT_TTL_MS
+lazy from coord.client.holdings.hook import hook_warning
+lazy from coord.client.holdings.listing import holding_of, lacks_locks, path_holders
+lazy from coord.client.holdings.lock_sets import BusyLockError, Wanted
+lazy from coord.client.holdings.paths import lock_names, repository_paths, worktree_label
+lazy from coord.client.holdings.sessions import CODE, HoldingSessions, find_session
 
 _SHOWN_PATHS: Final = 20
 

@@ -13,10 +13,10 @@ import typer
 from coord.cli.exits import REFUSED, USAGE, CommandError
 from coord.cli.output import Column, byte_count, raw
 from coord.cli.remote import Remote, group, remote
-from coord.client import BlobInfo
 from coord.common import textfiles
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import os_reason
+lazy from coord.client import BlobInfo
 
 _STANDARD: Final = "-"
 

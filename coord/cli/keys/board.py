@@ -15,9 +15,9 @@ from coord.cli.exits import REFUSED, CommandError
 from coord.cli.output import Column, byte_count, bytes_cell, bytes_json, note, raw, utc_time
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import json_argument, read_value
-from coord.client import Board, BoardEntry, Client, NotFoundError, PermissionDeniedError
-from coord.client.boards.requests import Write
 from coord.common.terminal.options import whole
+lazy from coord.client import Board, BoardEntry, Client, NotFoundError, PermissionDeniedError
+lazy from coord.client.boards.requests import Write
 
 _PREVIEW_BYTES: Final = 4_096
 _PREVIEW_CHARS: Final = 200

@@ -25,8 +25,8 @@ from coord.cli.keys.grants import (
     value_text,
 )
 from coord.cli.remote import Remote, group, remote
-from coord.client import LockHolder
 from coord.common.terminal.options import whole
+lazy from coord.client import LockHolder
 
 app = group("election", "Leader elections.")
 

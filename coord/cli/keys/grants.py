@@ -17,7 +17,10 @@ from coord.cli.exits import CommandError, require_posix
 from coord.cli.keys.under_lock import run_under
 from coord.cli.output import note
 from coord.cli.remote import Remote
-from coord.client import (
+from coord.common.advice import command_line
+from coord.common.terminal.arguments import refuse_taken_options, words_of
+from coord.common.terminal.options import whole
+lazy from coord.client import (
     Client,
     LockGrant,
     LockHolder,
@@ -27,9 +30,6 @@ from coord.client import (
     PermissionDeniedError,
     WaitLink,
 )
-from coord.common.advice import command_line
-from coord.common.terminal.arguments import refuse_taken_options, words_of
-from coord.common.terminal.options import whole
 
 Name = Annotated[str, typer.Argument(metavar="NAME")]
 # This is practically for ever, and the most that the store allows.

@@ -23,7 +23,7 @@ from coord.cli.keys.grants import (
     this_process,
 )
 from coord.cli.remote import Remote, group, remote
-from coord.client import LockHolder
+lazy from coord.client import LockHolder
 
 app = group("group", "Group membership for service discovery.")
 

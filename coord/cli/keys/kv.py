@@ -14,7 +14,9 @@ from coord.cli.output import Column, bytes_cell, bytes_json, printable, raw, to_
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.values import read_value
-from coord.client import (
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
+lazy from coord.client import (
     Compare,
     Delete,
     DeleteResult,
@@ -28,11 +30,9 @@ from coord.client import (
     TxnResult,
     WatchEvent,
 )
-from coord.client.keys.confinement import namespace_prefix
-from coord.client.keys.moving import DefaultNamespaceOrigin, move_into_namespace
-from coord.common.terminal.options import whole
-from coord.common.terminal.text import counted
-from coord.integrations.keys import thread_prefixes
+lazy from coord.client.keys.confinement import namespace_prefix
+lazy from coord.client.keys.moving import DefaultNamespaceOrigin, move_into_namespace
+lazy from coord.integrations.keys import thread_prefixes
 
 Response = RangeResult | PutResult | DeleteResult | TxnResult
 

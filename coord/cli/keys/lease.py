@@ -11,8 +11,8 @@ from coord.cli.deletions import deleting
 from coord.cli.exits import REFUSED, CommandError
 from coord.cli.output import bytes_cell, bytes_json, duration
 from coord.cli.remote import Remote, group, remote
-from coord.client import Client, CoordError, LeaseInfo
 from coord.common.terminal.options import whole
+lazy from coord.client import Client, CoordError, LeaseInfo
 
 app = group("lease", "Leases, which delete their keys when they end.")
 

@@ -32,7 +32,11 @@ from coord.cli.keys.grants import (
 from coord.cli.output import duration, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.client import (
+from coord.common.advice import command_line
+from coord.common.terminal.arguments import words_of
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
+lazy from coord.client import (
     Client,
     LockExplanation,
     LockGrant,
@@ -44,13 +48,9 @@ from coord.client import (
     PermissionDeniedError,
     WaitLink,
 )
-from coord.client.diagnosis.retries import find_retries, summary_with
-from coord.client.diagnosis.stalls import with_stall
-from coord.client.transport.errors import LockNotAcquiredError
-from coord.common.advice import command_line
-from coord.common.terminal.arguments import words_of
-from coord.common.terminal.options import whole
-from coord.common.terminal.text import counted
+lazy from coord.client.diagnosis.retries import find_retries, summary_with
+lazy from coord.client.diagnosis.stalls import with_stall
+lazy from coord.client.transport.errors import LockNotAcquiredError
 
 app = group("lock", "Locks with fencing tokens.")
 

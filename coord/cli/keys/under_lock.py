@@ -17,11 +17,11 @@ from pathlib import Path
 
 from coord.cli.exits import CommandError
 from coord.cli.output import note
-from coord.client import LockGrant
 from coord.common.processes.following import wait_for_command, wait_for_guard
 from coord.common.processes.guard import set_subreaper
 from coord.common.processes.guarded import Guarded, Policy
 from coord.common.processes.table import descendants, running_processes
+lazy from coord.client import LockGrant
 
 NOT_FOUND, NOT_EXECUTABLE = 127, 126  # as shells report them
 MAX_GRACE_S = 10.0

@@ -27,11 +27,11 @@ from coord.cli.messages.views import (
 from coord.cli.output import Column, bytes_cell, bytes_json, duration, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import json_argument
-from coord.client import MailboxMessage
-from coord.client.mailboxes.types import SUBSCRIPTION, TOPIC_PREFIX
 from coord.common.advice import cited
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
+lazy from coord.client import MailboxMessage
+lazy from coord.client.mailboxes.types import SUBSCRIPTION, TOPIC_PREFIX
 
 _REPLY_WAIT_MS: Final = 30_000
 

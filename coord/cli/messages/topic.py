@@ -25,10 +25,10 @@ from coord.cli.messages.views import (
 from coord.cli.output import Column, byte_count, bytes_cell, duration, note, pairs, utc_time
 from coord.cli.remote import Remote, group, remote
 from coord.cli.values import payload_argument
-from coord.client import Client, SubscriptionInfo, TopicInfo, TopicSettings
 from coord.common.durations import period_text
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted, gist
+lazy from coord.client import Client, SubscriptionInfo, TopicInfo, TopicSettings
 
 _PAGE: Final = 100
 

@@ -8,8 +8,8 @@ from typing import Annotated, Any, Final
 import typer
 
 from coord.cli.output import Output, bytes_cell, bytes_json, printable, raw
-from coord.client import TopicMessage
 from coord.common.terminal.options import whole
+lazy from coord.client import TopicMessage
 
 LARGEST: Final = (1 << 63) - 1
 LONGEST_WAIT_MS: Final = 86_400_000

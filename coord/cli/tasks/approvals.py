@@ -16,8 +16,8 @@ from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.views import moment
 from coord.cli.values import reason_option
-from coord.client import Client, CoordError, TaskApproval
 from coord.common.terminal.options import whole
+lazy from coord.client import Client, CoordError, TaskApproval
 
 _ROW: Final = (
     "task",

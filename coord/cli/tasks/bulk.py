@@ -19,16 +19,16 @@ from coord.cli.remote import Remote
 from coord.cli.tasks.jsonl import BadLineError, Defaults, rounded_payload, task_of
 from coord.cli.tasks.read_ahead import LONGEST_LINE, LineReader, LineTooLongError
 from coord.cli.tasks.task_types import warn_of_unknown_types
-from coord.client import Client, SubmittedTask, TaskSpec
-from coord.client.transport.errors import (
-    CoordError,
-    FailedPreconditionError,
-    InvalidArgumentError,
-)
 from coord.common.advice import command_line
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted, os_reason
 from coord.common.textfiles import open_descriptor
+lazy from coord.client import Client, SubmittedTask, TaskSpec
+lazy from coord.client.transport.errors import (
+    CoordError,
+    FailedPreconditionError,
+    InvalidArgumentError,
+)
 
 MOST_TASKS: Final = 1_000
 MOST_BYTES: Final = 4 * 1024 * 1024

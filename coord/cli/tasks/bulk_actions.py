@@ -22,7 +22,12 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.values import reason_option
 from coord.cli.workflows.facts import search_argument
 from coord.cli.workflows.options import WhereOption
-from coord.client import (
+from coord.common.advice import command_line
+from coord.common.terminal.options import whole
+from coord.common.terminal.progress import progress_bar
+from coord.common.terminal.text import counted
+from coord.common.textfiles import read_lines, standard_input
+lazy from coord.client import (
     BulkAction,
     BulkPlan,
     BulkProgress,
@@ -32,13 +37,8 @@ from coord.client import (
     WorkflowFilter,
     WorkflowState,
 )
-from coord.client.diagnosis.latest import check_latest, parked_matches, retry_latest_batches
-from coord.client.diagnosis.locks import bulk_retry_notice
-from coord.common.advice import command_line
-from coord.common.terminal.options import whole
-from coord.common.terminal.progress import progress_bar
-from coord.common.terminal.text import counted
-from coord.common.textfiles import read_lines, standard_input
+lazy from coord.client.diagnosis.latest import check_latest, parked_matches, retry_latest_batches
+lazy from coord.client.diagnosis.locks import bulk_retry_notice
 
 task_app = group("bulk", "Cancel, retry, delete or prioritize all tasks that match a filter.")
 workflow_app = group("bulk", "Cancel, retry or delete all workflows that match a filter.")

@@ -14,10 +14,10 @@ from coord.cli.output import Column, note, utc_time
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.views import ROW, task_json, task_row
-from coord.client import Client, Deployment, KeptRelease, Task
-from coord.client.diagnosis.release_origins import Origin, read_origins
 from coord.common.advice import cited
 from coord.common.terminal.options import whole
+lazy from coord.client import Client, Deployment, KeptRelease, Task
+lazy from coord.client.diagnosis.release_origins import Origin, read_origins
 
 _COLUMNS: Final = (
     "version",

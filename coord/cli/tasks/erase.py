@@ -19,16 +19,16 @@ from coord.cli.exits import USAGE, CommandError, explain
 from coord.cli.output import note, pairs
 from coord.cli.remote import Remote, remote
 from coord.cli.tasks.bulk_actions import Yes, confirm
-from coord.client import Client, CoordError
-from coord.client.erasure.eraser import Eraser, IncompleteError
-from coord.client.erasure.planning import Plan, Selection
-from coord.client.keys.confinement import check_key, namespace_prefix
 from coord.common.advice import cited, command_line
 from coord.common.terminal.progress import progress_bar
 from coord.common.terminal.text import counted
 from coord.common.threads import ITEM, WORKSPACE, Thread
-from coord.integrations.keys import thread_prefixes
-from coord.integrations.prefixes import is_left_behind
+lazy from coord.client import Client, CoordError
+lazy from coord.client.erasure.eraser import Eraser, IncompleteError
+lazy from coord.client.erasure.planning import Plan, Selection
+lazy from coord.client.keys.confinement import check_key, namespace_prefix
+lazy from coord.integrations.keys import thread_prefixes
+lazy from coord.integrations.prefixes import is_left_behind
 
 _SHOWN: Final = 10
 _REPORT_S: Final = 5.0

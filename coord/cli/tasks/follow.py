@@ -10,9 +10,9 @@ from coord.cli.exits import REFUSED, USAGE, CommandError
 from coord.cli.output import bytes_json, note, raw
 from coord.cli.remote import Remote
 from coord.cli.tasks.views import state_name
-from coord.client import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset, TaskState
 from coord.common.escapes import json_text
 from coord.common.terminal.text import counted, gist
+lazy from coord.client import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset, TaskState
 
 
 async def follow(

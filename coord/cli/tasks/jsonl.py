@@ -15,8 +15,8 @@ import typer
 from coord.cli.amounts import AMOUNT, conditions
 from coord.cli.exits import CommandError
 from coord.cli.tasks.options import CHOICES, FLAGS
-from coord.client import TaskOptions, TaskSpec
 from coord.common import exact_json
+lazy from coord.client import TaskOptions, TaskSpec
 
 _PAYLOADS: Final = ("payload", "payload_base64")
 _NAMES: Final = ("queue", *_PAYLOADS, *FLAGS)

@@ -17,7 +17,11 @@ from coord.cli.output import Column, note, utc_time
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.bulk_actions import Yes, confirm
-from coord.client import (
+from coord.common.advice import cited
+from coord.common.durations import period_text
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import duration
+lazy from coord.client import (
     Breaker,
     Client,
     LimitBudget,
@@ -27,11 +31,7 @@ from coord.client import (
     PermissionDeniedError,
     Rate,
 )
-from coord.client.limits import LONGEST_PAUSE_MS, default_burst
-from coord.common.advice import cited
-from coord.common.durations import period_text
-from coord.common.terminal.options import whole
-from coord.common.terminal.text import duration
+lazy from coord.client.limits import LONGEST_PAUSE_MS, default_burst
 
 app = group("limit", "Named limits that tasks share: slots, rates, budgets, circuit breakers.")
 

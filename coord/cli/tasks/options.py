@@ -11,10 +11,10 @@ import typer
 from coord.cli.amounts import amounts, conditions, costs
 from coord.cli.output import pairs
 from coord.cli.remote import Remote
-from coord.client import ConcurrencyStrategy, TaskOptions
 from coord.common.task_options.option import Option
 from coord.common.task_options.table import OPTIONS
 from coord.common.terminal.options import whole
+lazy from coord.client import ConcurrencyStrategy, TaskOptions
 
 
 def _choice(option: Option) -> Callable[[Any], int]:

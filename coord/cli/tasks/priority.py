@@ -8,7 +8,7 @@ import typer
 
 from coord.cli.remote import Remote, remote
 from coord.cli.tasks import bulk_actions as bulk
-from coord.client import BulkAction, TaskState
+lazy from coord.client import BulkAction, TaskState
 
 Priority = Annotated[
     int,

@@ -23,10 +23,10 @@ from coord.cli.tasks.queue_order import (
     order_settings,
 )
 from coord.cli.values import payload_argument
-from coord.client import Client, QueueInfo, RetentionPolicy
-from coord.client.transport.errors import NotFoundError
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted, duration
+lazy from coord.client import Client, QueueInfo, RetentionPolicy
+lazy from coord.client.transport.errors import NotFoundError
 
 app = group("queue", "Task queues.")
 

@@ -7,8 +7,8 @@ from enum import StrEnum
 from typing import Any
 
 from coord.cli.amounts import period_ms
-from coord.client import FairnessCharge, OrderPolicy, PlacementPolicy, QueueInfo
 from coord.common.terminal.text import duration
+lazy from coord.client import FairnessCharge, OrderPolicy, PlacementPolicy, QueueInfo
 
 
 class Order(StrEnum):

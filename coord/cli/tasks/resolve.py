@@ -11,9 +11,11 @@ from coord.cli.exits import USAGE, CommandError, explain
 from coord.cli.output import Column
 from coord.cli.remote import Remote
 from coord.cli.tasks import bulk_actions as bulk
-from coord.client import Client, CoordError, RunChange, TaskFilter
-from coord.client.tasks.paid_steps import Payments, find_paid_steps, paid_json
-from coord.client.tasks.parked import (
+from coord.common.terminal.progress import progress_bar
+from coord.common.terminal.text import counted
+lazy from coord.client import Client, CoordError, RunChange, TaskFilter
+lazy from coord.client.tasks.paid_steps import Payments, find_paid_steps, paid_json
+lazy from coord.client.tasks.parked import (
     blocked_by,
     change_json,
     errors_json,
@@ -23,8 +25,6 @@ from coord.client.tasks.parked import (
     preview_lines,
     reason_text,
 )
-from coord.common.terminal.progress import progress_bar
-from coord.common.terminal.text import counted
 
 _ROW: Final = ("task", "queue", "type", "blocks", Column("reason", wraps=True))
 

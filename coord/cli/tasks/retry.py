@@ -12,15 +12,15 @@ from coord.cli.output import note
 from coord.cli.remote import Remote
 from coord.cli.tasks import bulk_actions as bulk
 from coord.cli.tasks.views import state_name
-from coord.client import CoordError, RunChange, TaskState
-from coord.client.diagnosis.failures import failed_parent_notice
-from coord.client.diagnosis.latest import LatestRetry, retry_latest
-from coord.client.diagnosis.locks import lost_lock_notice, step_retry_notice
-from coord.client.diagnosis.releases import task_retry_notice
-from coord.client.tasks.paid_steps import find_paid_steps, paid_json
-from coord.client.tasks.parked import change_json, preview_lines
-from coord.client.tasks.recovery.retrying import has_commitments
 from coord.common.terminal.options import whole
+lazy from coord.client import CoordError, RunChange, TaskState
+lazy from coord.client.diagnosis.failures import failed_parent_notice
+lazy from coord.client.diagnosis.latest import LatestRetry, retry_latest
+lazy from coord.client.diagnosis.locks import lost_lock_notice, step_retry_notice
+lazy from coord.client.diagnosis.releases import task_retry_notice
+lazy from coord.client.tasks.paid_steps import find_paid_steps, paid_json
+lazy from coord.client.tasks.parked import change_json, preview_lines
+lazy from coord.client.tasks.recovery.retrying import has_commitments
 
 _SUPERSEDED: Final = {
     TaskState.CANCELLED: (

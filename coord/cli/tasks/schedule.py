@@ -23,8 +23,8 @@ from coord.cli.workflows.facts import facts_argument
 from coord.cli.workflows.files import definition_argument
 from coord.cli.workflows.functions import any_definition, is_function
 from coord.cli.workflows.options import AttributesOption
-from coord.client import Client, PermissionDeniedError, Schedule, TaskOptions, TaskSpec
 from coord.common.durations import period_text
+lazy from coord.client import Client, PermissionDeniedError, Schedule, TaskOptions, TaskSpec
 
 _COLUMNS: Final = (
     "name",

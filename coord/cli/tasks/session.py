@@ -10,9 +10,9 @@ from coord.cli.output import Column
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.views import moment
-from coord.client import SessionInfo
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import duration
+lazy from coord.client import SessionInfo
 
 app = group("session", "Sessions of clients and workers.")
 

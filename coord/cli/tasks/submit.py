@@ -16,9 +16,9 @@ from coord.cli.tasks.options import with_task_options
 from coord.cli.tasks.task_types import warn_of_ignored_zeros, warn_of_unknown_types
 from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_end, wait_for
 from coord.cli.values import payload_argument
-from coord.client import Client, SubmittedTask, TaskOptions, TaskSpec
-from coord.client.transport.errors import NotFoundError
 from coord.common.terminal.options import whole
+lazy from coord.client import Client, SubmittedTask, TaskOptions, TaskSpec
+lazy from coord.client.transport.errors import NotFoundError
 
 MAX_GANG = 128
 

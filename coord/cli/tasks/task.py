@@ -42,7 +42,9 @@ from coord.cli.tasks.views import (
 )
 from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_ends, wait_for
 from coord.cli.values import json_argument, payload_argument, reason_option
-from coord.client import (
+from coord.common.terminal.options import whole
+from coord.common.terminal.text import counted
+lazy from coord.client import (
     BulkAction,
     BulkPlan,
     Client,
@@ -53,15 +55,13 @@ from coord.client import (
     TaskFilter,
     TaskState,
 )
-from coord.client.diagnosis.failures import has_failed
-from coord.client.diagnosis.locks import bulk_retry_notice
-from coord.client.diagnosis.notable import is_notable
-from coord.client.diagnosis.releases import with_libraries
-from coord.client.diagnosis.retries import find_retries, summary_with
-from coord.client.diagnosis.stalls import with_stall
-from coord.client.tasks.listing import awaited_by_roots, list_roots
-from coord.common.terminal.options import whole
-from coord.common.terminal.text import counted
+lazy from coord.client.diagnosis.failures import has_failed
+lazy from coord.client.diagnosis.locks import bulk_retry_notice
+lazy from coord.client.diagnosis.notable import is_notable
+lazy from coord.client.diagnosis.releases import with_libraries
+lazy from coord.client.diagnosis.retries import find_retries, summary_with
+lazy from coord.client.diagnosis.stalls import with_stall
+lazy from coord.client.tasks.listing import awaited_by_roots, list_roots
 
 app = group("task", "Tasks: submit, inspect, follow, wait for, cancel and retry.")
 

@@ -14,9 +14,9 @@ from coord.cli.exits import CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.client import Client, CoordError, TaskType
-from coord.client.tasks.task_types import conflict_warning, options_shown, type_warnings
-from coord.workflow.problems import did_you_mean
+lazy from coord.client import Client, CoordError, TaskType
+lazy from coord.client.tasks.task_types import conflict_warning, options_shown, type_warnings
+lazy from coord.workflow.problems import did_you_mean
 
 _LOOKUP_MS: Final = 2_000
 _COLUMNS: Final = (

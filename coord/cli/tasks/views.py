@@ -8,17 +8,17 @@ from datetime import UTC, datetime
 from typing import Any
 
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
-from coord.client import Blocker, ConcurrencyStrategy, Relatives
-from coord.client.diagnosis.releases import is_pinned
-from coord.client.journal_types import LOCK_SIGNAL
-from coord.client.tasks.awaited import wait_text
-from coord.client.tasks.needs import is_exclusive
-from coord.client.tasks.parked import reason_text
-from coord.client.types import Task, TaskExplanation, TaskState
 from coord.common.advice import cited
 from coord.common.causes import OF_REPLAY, remedy_for
 from coord.common.terminal.text import duration, gist
-from coord.pb.task_pb2 import Awaited
+lazy from coord.client import Blocker, ConcurrencyStrategy, Relatives
+lazy from coord.client.diagnosis.releases import is_pinned
+lazy from coord.client.journal_types import LOCK_SIGNAL
+lazy from coord.client.tasks.awaited import wait_text
+lazy from coord.client.tasks.needs import is_exclusive
+lazy from coord.client.tasks.parked import reason_text
+lazy from coord.client.types import Task, TaskExplanation, TaskState
+lazy from coord.pb.task_pb2 import Awaited
 
 STATES = ("scheduled", "ready", "claimed", "suspended", "completed", "dead", "cancelled")
 

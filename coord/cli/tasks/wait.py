@@ -10,11 +10,16 @@ from coord.cli.exits import REFUSED, CommandError, explain
 from coord.cli.output import Column, bytes_cell, note
 from coord.cli.remote import Remote
 from coord.cli.tasks.views import state_name, task_json
-from coord.client import Client, Task, TaskState
-from coord.client.tasks.replaced import wait_latest
-from coord.client.transport.errors import CoordError, DefiniteError, NoLeaderError, UnavailableError
 from coord.common.advice import command_line, in_quotes
 from coord.common.terminal.text import counted, duration, gist
+lazy from coord.client import Client, Task, TaskState
+lazy from coord.client.tasks.replaced import wait_latest
+lazy from coord.client.transport.errors import (
+    CoordError,
+    DefiniteError,
+    NoLeaderError,
+    UnavailableError,
+)
 
 LONGEST_WAIT_MS = 366 * 86_400_000
 

@@ -13,8 +13,8 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.session import as_session_id
 from coord.cli.tasks.views import blocker_json, blocker_lines
-from coord.client import Client, ResourceInfo, SessionInfo, Stale, WorkerInfo, WorkerLoad
 from coord.common.terminal.text import counted, duration
+lazy from coord.client import Client, ResourceInfo, SessionInfo, Stale, WorkerInfo, WorkerLoad
 
 MAX_SHOWN = 5
 OF_SESSION = ("locks_held", "ttl_ms", "remaining_ms", "opened_unix_ms")

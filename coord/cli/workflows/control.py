@@ -20,10 +20,10 @@ from coord.cli.workflows.functions import any_definition
 from coord.cli.workflows.options import NodeName, Reason, WorkflowId
 from coord.cli.workflows.upgrade import upgrade
 from coord.cli.workflows.views import decision_text
-from coord.client import CoordError, NodeState, WorkflowState
-from coord.client.diagnosis.releases import workflow_retry_notice
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
+lazy from coord.client import CoordError, NodeState, WorkflowState
+lazy from coord.client.diagnosis.releases import workflow_retry_notice
 
 _JSON: Final = "JSON|@FILE|-"
 

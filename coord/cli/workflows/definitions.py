@@ -12,11 +12,11 @@ from coord.cli.output import Column
 from coord.cli.remote import Remote, group, remote
 from coord.cli.workflows.files import definition_argument
 from coord.cli.workflows.functions import any_definition, is_function
-from coord.client import DefinitionInfo
 from coord.common.exact_json import Number
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
-from coord.workflow.bundle import Bundle
+lazy from coord.client import DefinitionInfo
+lazy from coord.workflow.bundle import Bundle
 
 DefinitionName = Annotated[
     str, typer.Argument(metavar="NAME", help="Definition name (for its latest version) or digest.")

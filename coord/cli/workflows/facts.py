@@ -9,8 +9,8 @@ from typing import Final
 
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import pairs
-from coord.client import Between
-from coord.client.workflow_types import FactValue
+lazy from coord.client import Between
+lazy from coord.client.workflow_types import FactValue
 
 _LARGEST: Final = (1 << 63) - 1
 _CONDITION: Final = re.compile(r"(.+?)(>=|<=|=|>|<)(.*)", re.DOTALL)

@@ -12,8 +12,8 @@ from coord.cli.exits import CommandError
 from coord.cli.output import note
 from coord.cli.remote import Remote
 from coord.common.terminal.text import counted
-from coord.workflow.bundle import Bundle
-from coord.workflow.problems import DefinitionError, Problem
+lazy from coord.workflow.bundle import Bundle
+lazy from coord.workflow.problems import DefinitionError, Problem
 
 SUFFIXES = (".yaml", ".yml", ".json")
 

@@ -7,18 +7,18 @@ from enum import StrEnum
 from typing import Annotated, Any, Final
 
 import typer
-from rich.text import Text
+lazy from rich.text import Text
 
 from coord.cli.remote import Remote
 from coord.cli.workflows.files import definition_argument, is_file
 from coord.cli.workflows.functions import any_definition, is_function
 from coord.cli.workflows.names import short_names
 from coord.cli.workflows.views import about, progress_text
-from coord.client import NodeState, WorkflowNode
-from coord.client.workflows.convert import nodes_of
 from coord.common.terminal.lanes import draw_lanes
 from coord.common.terminal.text import printable
-from coord.workflow.bundle import Bundle
+lazy from coord.client import NodeState, WorkflowNode
+lazy from coord.client.workflows.convert import nodes_of
+lazy from coord.workflow.bundle import Bundle
 
 SYMBOLS: Final = {
     NodeState.UNKNOWN: "○",

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from itertools import groupby
 from typing import Final
 
-from coord.client import WorkflowNode
+lazy from coord.client import WorkflowNode
 
 _LONG: Final = 24  # characters; names up to this length stay as they are
 _LEFT_OUT: Final = "…/"

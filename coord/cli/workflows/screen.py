@@ -8,17 +8,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from types import TracebackType
 from typing import Final
 
-from rich.console import Console, Group, RenderableType
-from rich.live import Live
-from rich.progress_bar import ProgressBar
-from rich.table import Table
-from rich.text import Text
+lazy from rich.console import Console, Group, RenderableType
+lazy from rich.live import Live
+lazy from rich.progress_bar import ProgressBar
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from coord.cli.workflows.graph import COLOURS, SYMBOLS
 from coord.cli.workflows.names import name_below, short_names
 from coord.cli.workflows.views import about, progress_text
-from coord.client import NodeState, Workflow, WorkflowNode
 from coord.common.terminal.text import duration, printable
+lazy from coord.client import NodeState, Workflow, WorkflowNode
 
 _BAR: Final = 24
 _WIDE: Final = 80

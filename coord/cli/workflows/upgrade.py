@@ -13,8 +13,8 @@ from coord.cli.remote import Remote
 from coord.cli.workflows.facts import search_argument
 from coord.cli.workflows.functions import any_definition
 from coord.cli.workflows.options import WhereOption
-from coord.client import UpgradeResult, WorkflowState
 from coord.common.terminal.text import counted
+lazy from coord.client import UpgradeResult, WorkflowState
 
 _STATES: Final = ("running", "paused")
 

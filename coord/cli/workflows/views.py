@@ -9,7 +9,9 @@ from typing import Any, Final
 from coord.cli.exits import REFUSED, CommandError
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.cli.tasks.views import moment, pairs_text
-from coord.client import (
+from coord.common.advice import command_line, in_quotes
+from coord.common.terminal.text import counted, duration, gist
+lazy from coord.client import (
     NodeState,
     PendingDecision,
     Workflow,
@@ -18,8 +20,6 @@ from coord.client import (
     WorkflowNode,
     WorkflowState,
 )
-from coord.common.advice import command_line, in_quotes
-from coord.common.terminal.text import counted, duration, gist
 
 _ENDS: Final = {
     "success": "{}",

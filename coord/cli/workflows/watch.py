@@ -11,8 +11,8 @@ from coord.cli.output import note
 from coord.cli.remote import Remote
 from coord.cli.workflows.options import WorkflowId
 from coord.cli.workflows.views import about, check_completed, progress_text, whole_json
-from coord.client import NodeState, Workflow, WorkflowNode
 from coord.common.advice import command_line, in_quotes
+lazy from coord.client import NodeState, Workflow, WorkflowNode
 
 _TENTHS = 10
 

@@ -43,15 +43,15 @@ from coord.cli.workflows.views import (
     workflow_table,
 )
 from coord.cli.workflows.watch import watch
-from coord.client import (
+from coord.common.advice import command_line, in_quotes
+from coord.common.terminal.options import whole
+lazy from coord.client import (
     PermissionDeniedError,
     TaskApproval,
     Workflow,
     WorkflowState,
 )
-from coord.client.diagnosis.runs import read_run
-from coord.common.advice import command_line, in_quotes
-from coord.common.terminal.options import whole
+lazy from coord.client.diagnosis.runs import read_run
 
 STATES = tuple(str(state) for state in WorkflowState if state)
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from coord.client import Client, Compare, Fence, Put, prefix_end
 from coord.common.threads import UNKNOWN, Writers, terms_of, writers_in
+lazy from coord.client import Client, Compare, Fence, Put, prefix_end
 
 
 class ThreadWriter(NamedTuple):

@@ -17,10 +17,18 @@ from typing import Any, Final
 
 import msgpack
 
-from coord.client import Client, Compare, Delete, FailedPreconditionError, KeyValue, Put, prefix_end
 from coord.client.keys.confinement import namespace_prefix, unconfined
 from coord.common.threads import LANGGRAPH, SESSION, thread_of
 from coord.security.credentials import Credentials, Origin
+lazy from coord.client import (
+    Client,
+    Compare,
+    Delete,
+    FailedPreconditionError,
+    KeyValue,
+    Put,
+    prefix_end,
+)
 
 _PAGE_KEYS: Final = 100
 _BATCH_BYTES: Final = 1024 * 1024

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from coord.client import Client, PermissionDeniedError, TaskType
 from coord.client.owned.kinds import Kind
 from coord.client.owned.records import Owner
+lazy from coord.client import Client, PermissionDeniedError, TaskType
 
 
 class Cluster:

@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator, Collection
 from contextlib import suppress
 from typing import Final
 
-from coord.client import Client, NotFoundError, Schedule, SubscriptionInfo, TopicInfo
 from coord.client.owned.records import Owner
 from coord.common.advice import cited
+lazy from coord.client import Client, NotFoundError, Schedule, SubscriptionInfo, TopicInfo
 
 SUBSCRIBER_ACK_WAIT_MS: Final = 10_000
 _MAX_LISTED: Final = 2_000

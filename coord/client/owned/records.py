@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from coord.client import Client, NotFoundError, OffsetError, PermissionDeniedError
+lazy from coord.client import Client, NotFoundError, OffsetError, PermissionDeniedError
 
 TOPIC: Final = "coord/owners"
 HOLD: Final = "hold"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from coord.client import Client
 from coord.client.owned.cluster import Cluster
 from coord.client.owned.kinds import KINDS, Kind
 from coord.client.owned.records import HOLD, Owner, Record, read_record
 from coord.client.tasks.task_types import CONFLICT_REMEDY, conflict_warning
+lazy from coord.client import Client
 
 
 class Unowned(NamedTuple):

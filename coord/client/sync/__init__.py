@@ -7,6 +7,7 @@ The client is thread-safe. It runs the async client's event loop in one backgrou
 `scripts/gen_sync_client` generates this package's modules, except `loop` and `by_hand`.
 """
 
+import coord.client.preloaded  # noqa: F401 - no call waits for an import on the loop's thread
 from coord.client.sync.client import Board, Client, HeldLease, LockGrant, LostSignal, Watch
 
 __all__ = ["Board", "Client", "HeldLease", "LockGrant", "LostSignal", "Watch"]

@@ -9,7 +9,15 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
-from coord.client import (
+from coord.client.journal_types import LOCK_SIGNAL, is_aside
+from coord.client.mailboxes.types import MAILBOX_LABEL
+from coord.client.runs.entries import call_name
+from coord.client.tasks.approvals import APPROVAL_SIGNAL
+from coord.client.tasks.needs import is_exclusive
+from coord.client.tasks.paid_steps import Payments, paid_text, paid_total
+from coord.common.causes import OF_REPLAY, ReturnCause, keeping_helps
+from coord.common.released_messages import shown_reason
+lazy from coord.client import (
     Client,
     ConcurrencyStrategy,
     CoordError,
@@ -21,14 +29,6 @@ from coord.client import (
     TaskFilter,
     TaskState,
 )
-from coord.client.journal_types import LOCK_SIGNAL, is_aside
-from coord.client.mailboxes.types import MAILBOX_LABEL
-from coord.client.runs.entries import call_name
-from coord.client.tasks.approvals import APPROVAL_SIGNAL
-from coord.client.tasks.needs import is_exclusive
-from coord.client.tasks.paid_steps import Payments, paid_text, paid_total
-from coord.common.causes import OF_REPLAY, ReturnCause, keeping_helps
-from coord.common.released_messages import shown_reason
 
 T = TypeVar("T")
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.client import Client
 from coord.client.tasks.tasks import LIST_TASKS
 from coord.pb import task_pb2 as pb
+lazy from coord.client import Client
 
 _MAX_PAGES: Final = 20
 

@@ -42,12 +42,9 @@ from coord.client.tasks.following import Following
 from coord.client.tasks.held import HeldTasks
 from coord.client.tasks.methods import CANCEL_TASK, FIND_TASK, GET_TASK, SIGNAL
 from coord.client.tasks.queues import TaskPriorities
-from coord.client.tasks.recovery.retrying import RETRY_TASK, StepRetry
 from coord.client.tasks.replaced import LatestTasks
 from coord.client.tasks.tracing import Item, split_traces, traced_send, with_trace
 from coord.client.tasks.waiting import Ends, Waiting
-from coord.client.tasks.work import MAX_SLOTS, Work
-from coord.client.tasks.work_link import WorkTerms
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
     CoordError,
@@ -75,6 +72,9 @@ from coord.common.tracing.active import active_tracer
 from coord.pb import common_pb2, journal_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
 from coord.pb.common_pb2 import TraceContext
+lazy from coord.client.tasks.recovery.retrying import RETRY_TASK, StepRetry
+lazy from coord.client.tasks.work import MAX_SLOTS, Work
+lazy from coord.client.tasks.work_link import WorkTerms
 
 _SERVICE = "/coord.v1.Tasks/"
 SUBMIT = ClientMethod(

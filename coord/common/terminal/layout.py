@@ -6,12 +6,14 @@ terminal to wrap, because a line break would end the command when it is pasted."
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from rich.cells import cell_len
-from rich.console import Console
-from rich.text import Text
+lazy from rich.console import Console
+lazy from rich.text import Text
 
 from coord.common.advice import has_command
 from coord.common.escapes import escape_text
@@ -45,19 +47,23 @@ class Printer:
     has no limit in a pipe."""
 
     def __init__(self, styles: Mapping[str, str] | None = None, width: int | None = None) -> None:
-        self.console = Console(highlight=False, markup=False, emoji=False)
         self._styles = styles or {}
-        if width is None and self.console.file.isatty():
+        if width is None and sys.stdout is not None and sys.stdout.isatty():
             width = self.console.width
         self.width = width
         self.has_proposed = False  # whether a line has named a command
+
+    @cached_property
+    def console(self) -> Console:
+        """The console, which output to a pipe does not need. It is slow to import."""
+        return Console(highlight=False, markup=False, emoji=False)
 
     def line(self, text: str | Text) -> None:
         """Print one line, however long it is."""
         plain = escape_text(printable(text) if isinstance(text, str) else text.plain)
         self.has_proposed |= has_command(plain)
-        if not self.console.is_terminal:
-            self.console.file.write(f"{plain}\n")
+        if self.width is None:
+            print(plain)  # noqa: T201
         elif isinstance(text, str):
             self.console.print(Text(plain), soft_wrap=True)
         else:
@@ -90,19 +96,22 @@ class Printer:
         shown = {name: value for name, value in facts.items() if value not in {"", None}}
         indent = max((cell_len(name) for name in shown), default=0)
         for name, value in shown.items():
-            head = Text(name.ljust(indent), style="bold")
+            head = name.ljust(indent)
             for line in self._value_lines(value, indent):
-                self.line(Text(GAP).join([head, line]))
-                head = Text(" " * indent)
+                if isinstance(line, str):
+                    self.line(f"{head}{GAP}{line}")
+                else:
+                    self.line(Text.assemble((head, "bold" if head.strip() else ""), GAP, line))
+                head = " " * indent
 
-    def _value_lines(self, value: object, indent: int) -> list[Text]:
+    def _value_lines(self, value: object, indent: int) -> Sequence[str | Text]:
+        if self.width is None:
+            return printable_lines(value) if isinstance(value, Lines) else [_plain(value)]
         texts = (
             [Text(line) for line in printable_lines(value)]
             if isinstance(value, Lines)
             else [self._text(value)]
         )
-        if self.width is None:
-            return texts
         width = max(NARROWEST_WRAP, self.width - indent - len(GAP))
         return [
             line

@@ -7,6 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Protocol
 
+lazy from rich.console import Console
+lazy from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
+
 from coord.common.escapes import escape_line
 
 
@@ -23,11 +26,9 @@ def progress_bar(text: str, total: int | None) -> Iterator[Show]:
     if not sys.stderr.isatty():
         yield lambda completed, text, total=None: None
         return
-    from rich.console import Console
-    from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
-
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), TimeRemainingColumn())
-    with Progress(*columns, console=Console(stderr=True), transient=True) as shown:
+    console = Console(stderr=True)
+    with Progress(*columns, console=console, transient=True, redirect_stdout=False) as shown:
         bar = shown.add_task(escape_line(text), total=total)
 
         def show(completed: int, text: str, total: int | None = None) -> None:

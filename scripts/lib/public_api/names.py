@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable, Iterator
 from dataclasses import MISSING, fields, is_dataclass
 from enum import Enum
+from functools import cached_property
 from types import ModuleType
 from typing import Any, ForwardRef, is_typeddict
 
@@ -65,13 +66,19 @@ def _attributes(kind: type) -> Iterator[str]:
     """Return the attributes that the constructor sets, for a class that is no data class."""
     if is_dataclass(kind):
         return
-    found: set[str] = set()
+    found = set(cached_attributes(kind))
     for base in kind.__mro__:
         for made in map(vars(base).get, ("__init__", "_add_parts")):
             if base.__module__.startswith(OURS) and inspect.isfunction(made):
                 source = inspect.getsource(made)
                 found |= set(re.findall(r"^ +self\.([a-z]\w*)(?:: .+)? = ", source, re.MULTILINE))
     yield from sorted(found)
+
+
+def cached_attributes(kind: type) -> list[str]:
+    """Return the public attributes that a class computes on first use, in the source's order."""
+    members = vars(kind).items()
+    return [name for name, one in members if isinstance(one, cached_property) and name[0] != "_"]
 
 
 def _members(kind: type) -> Iterator[str]:

@@ -115,7 +115,7 @@ def methods_of(kind: type) -> Iterator[AsyncMethod]:
         for node in source.class_node(base.__name__).body:
             if isinstance(node, Function) and (node.name == "__init__" or node.name[0] != "_"):
                 found[node.name] = AsyncMethod(source, node)
-    yield from found.values()
+    yield from (one for one in found.values() if "cached_property" not in one.decorators)
 
 
 def by_hand(folder: Path, package: str, stem: str) -> ByHand:

@@ -22,12 +22,13 @@ from coord.client.transport.errors import from_reason, from_rpc_error, from_stat
 from coord.client.transport.wording import not_connected, own_words
 from coord.client.types import TaskState
 from coord.pb import etcd_rpc_pb2, task_pb2
+from scripts.lib.public_api.names import cached_attributes
 from tests.support.client import fake_cluster
 
 # A stream of tasks has no blocking form: blocking code claims, or runs an `agentnode`.
 ASYNCHRONOUS_ONLY = {"work"}
 BLOCKING_ONLY = {"call_async"}
-PARTS = [name for name in vars(coord.client.Client("127.0.0.1:1")) if not name.startswith("_")]
+PARTS = cached_attributes(coord.client.Client)
 
 
 def test_all_is_complete_and_sorted() -> None:

@@ -11,12 +11,12 @@ import typer
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note, raw
 from coord.cli.remote import Remote
-from coord.client.files.commits import is_commit
 from coord.common.advice import cited
 from coord.common.atomic_files import replacing
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted, os_reason
 from coord.security.private_files import PRIVATE
+lazy from coord.client.files.commits import is_commit
 
 
 async def export(

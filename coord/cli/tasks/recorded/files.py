@@ -10,12 +10,12 @@ import typer
 from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import note
 from coord.cli.remote import Remote
-from coord.client.files.errors import FilesError, gone
-from coord.client.journal_types import is_discarded
-from coord.client.runs.reading import WholeRun, read_run
 from coord.common.advice import cited
 from coord.common.terminal.options import whole
 from coord.common.terminal.text import counted
+lazy from coord.client.files.errors import FilesError, gone
+lazy from coord.client.journal_types import is_discarded
+lazy from coord.client.runs.reading import WholeRun, read_run
 
 
 async def files(

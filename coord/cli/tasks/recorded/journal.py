@@ -13,15 +13,6 @@ from coord.cli.output import Column, bytes_cell, bytes_json
 from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.views import moment
-from coord.client import JournalEntry, JournalState
-from coord.client.files.commits import Outcomes, commits_in, is_commit
-from coord.client.files.errors import FilesError
-from coord.client.journal_types import discarded_as, is_aside, is_discarded, summary_of
-from coord.client.paging import PAGE_ROWS
-from coord.client.runs.inputs import StepInput, StepInputs
-from coord.client.runs.locks import lock_entry
-from coord.client.runs.restores import RESTORE_NAME, restore_ms
-from coord.client.runs.tries import failed_try, try_in
 from coord.common.journal_keys import (
     DROP_HINT,
     FAILED_HINT,
@@ -36,6 +27,15 @@ from coord.common.journal_keys import (
     kind_in,
 )
 from coord.common.terminal.text import gist
+lazy from coord.client import JournalEntry, JournalState
+lazy from coord.client.files.commits import Outcomes, commits_in, is_commit
+lazy from coord.client.files.errors import FilesError
+lazy from coord.client.journal_types import discarded_as, is_aside, is_discarded, summary_of
+lazy from coord.client.paging import PAGE_ROWS
+lazy from coord.client.runs.inputs import StepInput, StepInputs
+lazy from coord.client.runs.locks import lock_entry
+lazy from coord.client.runs.restores import RESTORE_NAME, restore_ms
+lazy from coord.client.runs.tries import failed_try, try_in
 
 _Row = tuple[object, ...]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import io
+from contextlib import redirect_stdout
 from typing import Annotated, Any
 
 import pytest
@@ -26,10 +27,10 @@ ROW = ("t1", "mail", 0, "host-1.example.org:4711", "ValueError: no such address"
 
 
 def shown(width: int | None, *rows: tuple[Any, ...], columns: Any = COLUMNS) -> list[str]:
-    printer = Printer(width=width)
-    text = io.StringIO()
-    printer.console = Console(file=text, width=width or 80, highlight=False)
-    printer.table(columns, rows, "no tasks")
+    with redirect_stdout(io.StringIO()) as text:
+        printer = Printer(width=width)
+        printer.console = Console(width=width or 80, highlight=False)
+        printer.table(columns, rows, "no tasks")
     return text.getvalue().splitlines()
 
 
@@ -86,11 +87,8 @@ def test_wide_characters_count_as_two(capsys: pytest.CaptureFixture[str]) -> Non
 
 
 def test_several_lines_stay_several_and_control_characters_do_not() -> None:
-    text = io.StringIO()
-    printer = Printer(width=None)
-    printer.console = Console(file=text)
-    printer.width = None
-    printer.facts({"error": Lines("Boom\n\tat \x1b[2Jline 1\n"), "empty": "", "n": 0})
+    with redirect_stdout(io.StringIO()) as text:
+        Printer().facts({"error": Lines("Boom\n\tat \x1b[2Jline 1\n"), "empty": "", "n": 0})
     assert text.getvalue() == "error  Boom\n           at \\x1b[2Jline 1\nn      0\n"
 
 
