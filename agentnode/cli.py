@@ -48,6 +48,7 @@ from agentnode.process.options import (
     Namespace,
     Token,
     reach,
+    refuse_empty_target,
     show,
     stop,
 )
@@ -225,6 +226,7 @@ def _with_process(body: Callable[..., None]) -> Callable[..., None]:
         process = Process(**{name: values.pop(name) for name in shared})
         if not process.parent_pid:  # the supervisor has checked, and has added options of its own
             refuse_taken_options(context, values.get("command"))
+            refuse_empty_target(context)
         source = context.get_parameter_source("slots")
         process.has_default_slots = source is not None and source.name == "DEFAULT"
         process.origin, process.endpoints = reach(

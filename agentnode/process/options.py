@@ -61,6 +61,15 @@ Namespace = Annotated[
 ]
 
 
+def refuse_empty_target(context: typer.Context) -> None:
+    """Exit if an option that selects the cluster or namespace is empty, as an unset shell variable
+    is. The worker would otherwise run the tasks of the default one."""
+    for name in ("endpoints", "namespace"):
+        source = context.get_parameter_source(name)
+        if source is not None and source.name == "COMMANDLINE" and not context.params[name]:
+            stop(EXIT_USAGE, f"--{name} must not be empty; give it a value, or omit it")
+
+
 def reach(
     endpoints: str, credentials: str | None, token: str, namespace: str
 ) -> tuple[Origin, str]:

@@ -42,7 +42,7 @@ def explain(error: CoordError) -> CommandError:
     task_id = error.metadata.get("task_id") if error.reason == "TASK_NOT_FOUND" else None
     if task_id and not (task_id[0] == "t" and task_id[1:].isdigit()):
         message = (
-            f"task {task_id!a} was not found: pass a task ID such as t5, which `coord task list`"
+            f"task {task_id!r} was not found: pass a task ID such as t5, which `coord task list`"
             " shows. For a workflow, use `coord workflow`"
         )
     if error.reason and error.reason not in message:

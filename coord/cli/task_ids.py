@@ -47,7 +47,7 @@ async def _search(client: Client, keys: set[str]) -> dict[str, str]:
     for key, tasks in found.items():
         if before or len(tasks) > 1:
             why = "there are too many tasks to search for" if before else "several tasks have"
-            shown = [f"{one.task_id} in queue {one.spec.queue!a}" for one in tasks[:_MAX_SHOWN]]
+            shown = [f"{one.task_id} in queue {one.spec.queue!r}" for one in tasks[:_MAX_SHOWN]]
             hint = f"found {', '.join(shown)}" if shown else "see `coord task list`"
-            raise CommandError(f"{why} the key {key!a}: pass a task ID ({hint})")
+            raise CommandError(f"{why} the key {key!r}: pass a task ID ({hint})")
     return {key: tasks[0].task_id for key, tasks in found.items() if tasks}

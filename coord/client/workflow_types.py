@@ -92,7 +92,8 @@ class WorkflowEdge(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class WorkflowNode:
-    """A node of a workflow. For a map, `total`, `done`, `failed` and `live` count its items."""
+    """A node of a workflow. For a map, `total`, `done`, `failed`, `cancelled` and `live` count its
+    items."""
 
     name: str
     state: NodeState
@@ -116,6 +117,7 @@ class WorkflowNode:
     quorum: int = 0
     question: str = ""
     request_id: int = 0  # of an approval's latest request, for `Workflows.decide`
+    cancelled: int = 0  # items that a map cancelled when it failed or was stopped
 
 
 @dataclass(frozen=True, slots=True)

@@ -54,5 +54,5 @@ def unread_text(counts: Mapping[str, int]) -> str:
 
 def _named(signal: str, count: int) -> str:
     if signal.startswith(_APPROVAL):
-        return f"the decision on approval {signal.split(':', 2)[-1]!a}"
-    return f"signal {signal!a}" if count == 1 else f"{count} signals {signal!a}"
+        return f"the decision on approval {signal.split(':', 2)[-1]!r}"
+    return f"signal {signal!r}" if count == 1 else f"{count} signals {signal!r}"

@@ -26,6 +26,13 @@ MAX_BYTES: Final = 8 * 1024 * 1024
 _STANDARD_INPUT: Final = "standard input"
 _BOM: Final = "\ufeff"
 _SIGNATURE_BYTES: Final = 4
+# How compressed files begin, with the command that prints their content.
+_COMPRESSED: Final = {
+    b"\x1f\x8b": ("gzip", "gzip -dc"),
+    b"\x28\xb5\x2f\xfd": ("Zstandard", "zstd -dc"),
+    b"\xfd7zX": ("xz", "xz -dc"),
+    b"PK\x03\x04": ("ZIP", "unzip -p"),
+}
 _UNDECODABLE: Final = re.compile("[\ud800-\udfff]")
 # tomllib takes quadratic time and memory for the parts of a dotted key.
 _LONG_TOML_KEY: Final = re.compile(
@@ -108,6 +115,7 @@ def scan_lines(source: Source, limit: int) -> Iterator[tuple[int, str, str]]:
         text = io.TextIOWrapper(buffered, encoding, _marking(encoding))
         number = 0
         try:
+            _refuse_compressed(start, _name_of(source))
             while start and (ended := text.readline(limit + 1)):  # a terminal signals its end once
                 number, line = number + 1, ended.removesuffix("\n")
                 if len(line) > limit:
@@ -144,6 +152,7 @@ def encoding_of(data: bytes) -> str:
 
 def decode(data: bytes, name: str) -> str:
     """Return text without a BOM and with line feeds as line endings. Raises TextFileError."""
+    _refuse_compressed(data, name)
     encoding = encoding_of(data)
     try:
         text = _text_of(data)
@@ -194,6 +203,13 @@ def _mark_error(error: UnicodeError) -> tuple[str, int]:
 
 _MARK_ERRORS: Final = "coord.mark"
 codecs.register_error(_MARK_ERRORS, _mark_error)
+
+
+def _refuse_compressed(start: bytes, name: str) -> None:
+    for signature, (kind, command) in _COMPRESSED.items():
+        if start.startswith(signature):
+            cause = f"it is a compressed {kind} file, not text; decompress it with `{command}`"
+            raise TextFileError(name, cause)
 
 
 def _not_text(encoding: str, byte: int) -> str:

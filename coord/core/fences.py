@@ -175,7 +175,7 @@ def _delete_some(
 
 
 def _fenced_off(values: Values) -> str:
-    what = ascii(values["lock"]) if "lock" in values else f"task {values['task_id']}"
+    what = repr(values["lock"]) if "lock" in values else f"task {values['task_id']}"
     return (
         f"{what} is no longer held with fencing token {values['presented']}, so nothing was "
         "written: stop the work that depends on it"

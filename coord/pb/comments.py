@@ -1463,6 +1463,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.WorkflowNode.added_by": "The node whose task added this one.",
     "coord.v1.WorkflowNode.after": "The node's dependencies, and how many must be satisfied; 0 = all.",
     "coord.v1.WorkflowNode.asks": "Dead tasks that are waiting for a decision (ON_EXHAUSTED_ASK).",
+    "coord.v1.WorkflowNode.cancelled": "For a map: the items that it cancelled when it failed or was stopped. They are not in `failed`.",
     "coord.v1.WorkflowNode.decisions": "For an approval: each person's decision, the number of approvals required, and the question.",
     "coord.v1.WorkflowNode.kind": "task, map, loop, approve, wait, workflow or handler.",
     "coord.v1.WorkflowNode.request_id": "For an approval that has opened: the ID of its latest request, which Decide takes.",

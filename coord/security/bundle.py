@@ -70,6 +70,6 @@ def _until(comments: list[str]) -> dt.datetime | None:
         until = None
     if until is None or until.tzinfo is None:
         raise ValueError(
-            f"{lines[-1]!a} is not a valid time; use the form '{_UNTIL}2027-01-31T00:00:00Z'"
+            f"{lines[-1]!r} is not a valid time; use the form '{_UNTIL}2027-01-31T00:00:00Z'"
         )
     return until

@@ -106,10 +106,10 @@ class NodeCertificates:
             why = f"its certificate belongs to {who} and is not a node certificate"
             return WrongCertificate(Mismatch.NOT_A_NODE, why)
         if identity.cluster_id != self._own.cluster_id:
-            why = f"its certificate belongs to cluster {identity.cluster_id!a}"
+            why = f"its certificate belongs to cluster {identity.cluster_id!r}"
             return WrongCertificate(Mismatch.WRONG_CLUSTER, why)
         if identity.name != node_id:
-            why = f"its certificate belongs to {identity.name!a}, not to {node_id!a}"
+            why = f"its certificate belongs to {identity.name!r}, not to {node_id!r}"
             return WrongCertificate(Mismatch.WRONG_NODE, why)
         if self.is_revoked(found.serial_number):
             why = f"its certificate {found.serial_number:x} is revoked; issue a new one"

@@ -111,4 +111,4 @@ def _has_addresses(leaf: x509.Certificate) -> bool:
 
 
 def _subject(certificate: x509.Certificate) -> str:
-    return ascii(certificate.subject.rfc4514_string())
+    return repr(certificate.subject.rfc4514_string())

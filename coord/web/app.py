@@ -57,6 +57,9 @@ def create_app(settings: WebSettings) -> Starlette:
 
 async def _failed(request: Request, error: Exception) -> Response:
     if isinstance(error, HTTPException):
+        is_browsing = request.method == "GET" and "text/html" in request.headers.get("accept", "")
+        if is_browsing and error.status_code == 404:
+            return dashboard.no_such_page(request)
         error = _not_routed(request, error)
     if not isinstance(error, CoordError):
         error = InternalError("coord web failed unexpectedly; see its log", "INTERNAL")
@@ -64,7 +67,7 @@ async def _failed(request: Request, error: Exception) -> Response:
 
 
 def _not_routed(request: Request, error: HTTPException) -> HttpError:
-    path, headers = ascii(request.scope["path"][:200]), error.headers or {}
+    path, headers = repr(request.scope["path"][:200]), error.headers or {}
     if error.status_code == 404:
         return HttpError(404, "UNIMPLEMENTED", f"no route for {path}; see /openapi.json")
     if error.status_code == 405:

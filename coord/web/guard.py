@@ -127,7 +127,7 @@ def check_host(headers: Headers, settings: WebSettings) -> None:
         if _is_ip_address(name) or any(_matches(name, one.lower()) for one in patterns):
             return
     raise PermissionDeniedError(
-        f"host {host[:200]!a} is not allowed; to serve it, start coord web with --allow-host NAME",
+        f"host {host[:200]!r} is not allowed; to serve it, start coord web with --allow-host NAME",
         "PERMISSION_DENIED",
     )
 
@@ -143,7 +143,7 @@ def check_origin(headers: Headers, method: str, settings: WebSettings) -> None:
             return
     elif method == "GET" and headers.get("sec-fetch-dest") == "document":
         return
-    page = f"origin {origin[:200]!a}" if origin else "another origin"
+    page = f"origin {origin[:200]!r}" if origin else "another origin"
     raise PermissionDeniedError(
         f"requests from {page} are not allowed; to allow them, start coord web with "
         "--allow-origin URL",

@@ -163,7 +163,7 @@ class Provider:
             response = await http.get(f"{issuer.rstrip('/')}/.well-known/openid-configuration")
         metadata = dict(response.raise_for_status().json())
         if (named := metadata.get("issuer")) != issuer:
-            raise ValueError(f"its issuer is {named!a}, which --oidc-issuer must match exactly")
+            raise ValueError(f"its issuer is {named!r}, which --oidc-issuer must match exactly")
         for name in _ENDPOINTS:
             if not is_private_url(str(metadata.get(name))):
                 raise ValueError(f"its {name} is not an https:// URL")

@@ -136,7 +136,7 @@ async def test_a_move_refuses_a_thread_whose_blobs_are_in_another_namespace(add)
     async with tenants() as (acme, globex):
         await add(globex.client, "a", prefix=FORMER[add])
         before = await names_of(acme)
-        with pytest.raises(FailedPreconditionError, match="nothing was moved"):
+        with pytest.raises(CommandError, match=r"nothing was moved.*MOVE_CONFLICT"):
             await acme.coord(f"kv move {FORMER[add]}")
         assert await names_of(acme) == before
         assert await add(globex.client, "b", prefix=FORMER[add]) == ["a", "b"]
@@ -162,10 +162,21 @@ async def test_a_move_overwrites_nothing():
         await saver(acme.client, "new")
         await saver(acme.client, "old", prefix="langgraph/")
         before = await names_of(acme)
-        with pytest.raises(FailedPreconditionError, match="nothing was moved"):
+        with pytest.raises(CommandError, match=r"nothing was moved.*MOVE_CONFLICT"):
             await acme.coord("kv move langgraph/")
         assert await names_of(acme) == before
         assert await saver(acme.client, "next") == ["new", "next"]
+
+
+async def test_a_move_names_the_command_that_deletes_a_conflicting_key():
+    async with tenants() as (acme, _):
+        await acme.cluster.client.kv.put("my key", "old")
+        await acme.client.kv.put("acme/my key", "new")
+        with pytest.raises(CommandError) as refused:
+            await acme.coord("kv move my")
+        await acme.coord(re.search(r"`coord (.*?)`", str(refused.value))[1])
+        await acme.coord("kv move my")
+        assert (await acme.client.kv.get("acme/my key")).value == b"old"
 
 
 agent = Agent()

@@ -120,6 +120,8 @@ async def test_live_updates_keep_the_focus_forms_and_dialogs() -> None:
         await page.get_by_label("Error contains").fill("half-typed")
         await tab.sees("Paused while you edit")
         assert await page.get_by_label("Error contains").input_value() == "half-typed"
+        await page.get_by_label("Error contains").fill("")
+        await page.locator("#live", has_text="Live").wait_for()
 
         await tab.open(f"{url}/task?id={show.paused_task}")
         await page.route("**/task?*", lambda route: route.fulfill(status=503), times=1)
@@ -170,3 +172,18 @@ async def test_a_lost_response_or_a_double_click_does_not_act_twice() -> None:
             await page.mouse.up(click_count=2)
             await act(tab, "Change", "Nothing was changed")
             assert [urlsplit(one).path for one in posts] == ["/queue/pause", "/queue/change"]
+
+
+async def test_a_phone_shows_the_cause_of_a_failure_without_scrolling() -> None:
+    is_whole = """error => {
+        const box = error.getBoundingClientRect();
+        return box.left >= 0 && box.right <= innerWidth && error.scrollHeight <= box.height + 1;
+    }"""
+    async with opened() as (tab, url, show):
+        await tab.page.set_viewport_size({"width": 390, "height": 844})
+        nodes = f"workflow?id={show.failed_workflow}&tab=nodes"
+        for path in ("runs?state=dead", f"task?id={show.dead_task}", nodes):
+            await tab.open(f"{url}/{path}")
+            await tab.check_width()
+            errors = await tab.page.locator("td .error:not(:empty)").all()
+            assert {await one.evaluate(is_whole) for one in errors} == {True}, path

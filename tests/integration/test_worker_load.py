@@ -204,7 +204,7 @@ async def test_the_dashboard_shows_the_load() -> None:
         assert "at capacity" in (listed := (await web.get("workers")).text)
         assert "lag 7 ms" in listed
         page = await web.get("worker", id=client.session_id)
-        assert "Limited by memory CPU 0.05 of 2.00 cores Memory 8" in page.text
+        assert "Limited by memory CPU 0.05 cores used, 1.95 free Memory 8" in page.text
 
 
 @on_virtual_time

@@ -78,7 +78,7 @@ def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, object]]:
     if isinstance(value, dict):
         for key in sorted(value):
             yield from _leaves(
-                value[key], path + (f".{key}" if key.isidentifier() else f"[{key!a}]")
+                value[key], path + (f".{key}" if key.isidentifier() else f"[{key!r}]")
             )
     elif isinstance(value, list):
         for at, one in enumerate(value):

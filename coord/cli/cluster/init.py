@@ -14,6 +14,7 @@ from coord.cli.output import Format, Output
 from coord.cli.remote import group, remote
 from coord.common.terminal.help import PlainCommand
 from coord.common.terminal.options import whole
+from coord.node.provision.layout import CLIENT_PORT, PEER_OFFSET
 
 DirectoryOption = Annotated[
     Path, typer.Option("--dir", metavar="DIR", help="Directory for the cluster's files.")
@@ -46,7 +47,9 @@ def init(
         str | None,
         typer.Option(
             metavar="ID=HOST[:PORT],...",
-            help="Node ids and hosts, or a number of nodes to run on this machine.",
+            help="Node ids and hosts, or a number of nodes to run on this machine. PORT is for "
+            f"clients (default: {CLIENT_PORT}). Nodes reach each other on the peer port, which is "
+            f"{PEER_OFFSET} higher.",
             show_default="3",
         ),
     ] = None,

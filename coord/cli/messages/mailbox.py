@@ -195,7 +195,7 @@ async def list_mailboxes(cli: Remote, prefix: Prefix = "", limit: Limit = 1_000)
     for one in found:
         if one.paused_task_id:
             resume = cited("coord task resume", one.paused_task_id)
-            note(f"the agent of mailbox {one.name!a} is paused: continue it with {resume}")
+            note(f"the agent of mailbox {one.name!r} is paused: continue it with {resume}")
 
 
 @remote(app, "dead-letters")
@@ -271,7 +271,7 @@ async def agents(cli: Remote) -> None:
 def _note_blocked(reasons: Iterable[tuple[str, str]]) -> None:
     for name, reason in dict.fromkeys(reasons):
         if reason:
-            note(f"agent {name!a} is blocked: {reason}")
+            note(f"agent {name!r} is blocked: {reason}")
 
 
 @remote(app, "unregister")

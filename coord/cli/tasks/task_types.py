@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict
@@ -16,6 +15,7 @@ from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.client import Client, CoordError, TaskType
 from coord.client.tasks.task_types import conflict_warning, options_shown, type_warnings
+from coord.common.escapes import json_text
 from coord.workflow.problems import did_you_mean
 
 _LOOKUP_MS: Final = 2_000
@@ -114,5 +114,5 @@ def _facts(one: TaskType) -> dict[str, object]:
         "workers": one.workers,
         "description": " ".join(one.description.split()),
         "options": _options(one),
-        **{name: json.dumps(schema) for name, schema in schemas.items() if schema is not None},
+        **{name: json_text(schema) for name, schema in schemas.items() if schema is not None},
     }

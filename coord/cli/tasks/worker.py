@@ -14,6 +14,7 @@ from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, stalenes
 from coord.cli.tasks.session import as_session_id
 from coord.cli.tasks.views import blocker_json, blocker_lines
 from coord.client import Client, ResourceInfo, SessionInfo, Stale, WorkerInfo, WorkerLoad
+from coord.client.diagnosis.load import cpu_text
 from coord.common.terminal.text import counted, duration
 
 MAX_SHOWN = 5
@@ -177,14 +178,13 @@ def worker_row(session: SessionInfo | None, worker: WorkerInfo) -> tuple[object,
 
 def load_text(load: WorkerLoad) -> str:
     """Return a worker's load as a sentence."""
-    cores = f" of {load.cpu_capacity_millicores / 1000:.2f}" if load.cpu_capacity_millicores else ""
-    parts = [f"CPU {load.cpu_millicores / 1000:.2f}{cores} cores"]
+    parts = [cpu_text(load)]
     if load.memory_capacity_bytes:
         parts.append(f"memory {load.memory_bytes >> 20} of {load.memory_capacity_bytes >> 20} MiB")
     parts.append(f"event-loop lag {load.loop_lag_ms} ms")
     if load.slots:
         parts.append(counted(load.slots, "automatic slot"))
-    return f"Load: {', '.join(parts)}."
+    return f"Load: {'; '.join(parts)}."
 
 
 def resources_text(resources: Mapping[str, ResourceInfo]) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Annotated, Any, Final
 
@@ -16,11 +16,12 @@ from coord.cli.workflows.names import short_names
 from coord.cli.workflows.views import about, progress_text
 from coord.client import NodeState, WorkflowNode
 from coord.client.workflows.convert import nodes_of
+from coord.client.workflows.shown import REJECTED, shown_state
 from coord.common.terminal.lanes import draw_lanes
 from coord.common.terminal.text import printable
 from coord.workflow.bundle import Bundle
 
-SYMBOLS: Final = {
+SYMBOLS: Final[Mapping[NodeState | str, str]] = {
     NodeState.UNKNOWN: "○",
     NodeState.BLOCKED: "○",
     NodeState.OPEN: "◐",
@@ -31,8 +32,9 @@ SYMBOLS: Final = {
     NodeState.COMPENSATING: "◑",
     NodeState.COMPENSATED: "↺",
     NodeState.COMPENSATION_FAILED: "✗",
+    REJECTED: "✗",
 }
-COLOURS: Final = {
+COLOURS: Final[Mapping[NodeState | str, str]] = {
     NodeState.OPEN: "yellow",
     NodeState.SKIPPED: "dim",
     NodeState.DONE: "green",
@@ -41,8 +43,9 @@ COLOURS: Final = {
     NodeState.COMPENSATING: "yellow",
     NodeState.COMPENSATED: "blue",
     NodeState.COMPENSATION_FAILED: "red",
+    REJECTED: "red",
 }
-_FILLS: Final = {
+_FILLS: Final[Mapping[NodeState | str, str]] = {
     NodeState.OPEN: "#ffe08a",
     NodeState.SKIPPED: "#e0e0e0",
     NodeState.DONE: "#a5d6a7",
@@ -51,6 +54,7 @@ _FILLS: Final = {
     NodeState.COMPENSATING: "#ffcc80",
     NodeState.COMPENSATED: "#90caf9",
     NodeState.COMPENSATION_FAILED: "#ef9a9a",
+    REJECTED: "#ef9a9a",
 }
 
 
@@ -107,7 +111,7 @@ def graph_json(nodes: Sequence[WorkflowNode]) -> dict[str, Any]:
 
 def drawing(nodes: Sequence[WorkflowNode]) -> list[Text]:
     """Return the lines of a drawing for a terminal."""
-    symbols = [SYMBOLS[node.state] for node in nodes]
+    symbols = [SYMBOLS[shown_state(node)] for node in nodes]
     lines = [*draw_lanes(_successors(nodes), symbols)]
     width = max((len(lanes) for lanes, _ in lines), default=0)
     names = [printable(name) for name in short_names(nodes).values()]
@@ -121,12 +125,13 @@ def drawing(nodes: Sequence[WorkflowNode]) -> list[Text]:
 
 
 def _line(lanes: str, name: str, node: WorkflowNode) -> Text:
-    symbol, colour = SYMBOLS[node.state], COLOURS.get(node.state, "")
+    state = shown_state(node)
+    symbol, colour = SYMBOLS[state], COLOURS.get(state, "")
     line = Text(f"{lanes}  {name}")
     at = lanes.index(symbol)
     line.stylize(colour, at, at + 1)
     if node.state:
-        line.append(f"  {node.state}", style=colour)
+        line.append(f"  {state}", style=colour)
     for more in (progress_text(node), about(node)):
         if more:
             line.append(f"  {printable(more)}")
@@ -163,10 +168,10 @@ def mermaid(nodes: Sequence[WorkflowNode]) -> Iterator[str]:
     for after, before, on in _edges(nodes):
         arrow = f"-. {on} .->" if on else "-->"
         yield f"  {places[before]} {arrow} {places[after]}"
-    for state in sorted({node.state for node in nodes} & _FILLS.keys()):
-        yield f"  classDef {state} fill:{_FILLS[state]},color:#000"
-        those = ",".join([places[node.name] for node in nodes if node.state is state])
-        yield f"  class {those} {state}"
+    for state, fill in _FILLS.items():
+        if those := [places[node.name] for node in nodes if shown_state(node) == state]:
+            yield f"  classDef {state} fill:{fill},color:#000"
+            yield f"  class {','.join(those)} {state}"
 
 
 def _escaped(text: str) -> str:
@@ -181,7 +186,8 @@ def dot(nodes: Sequence[WorkflowNode]) -> Iterator[str]:
     yield '  node [shape=box, style="rounded,filled", fillcolor=white];'
     for node in nodes:
         label = "\\n".join([_quoted(part) for part in _label(names[node.name], node)])
-        fill = f', fillcolor="{_FILLS[node.state]}"' if node.state in _FILLS else ""
+        colour = _FILLS.get(shown_state(node))
+        fill = f', fillcolor="{colour}"' if colour else ""
         yield f'  "{_quoted(node.name)}" [label="{label}"{fill}];'
     for after, before, on in _edges(nodes):
         style = f' [label="{on}", style=dashed]' if on else ""
@@ -194,5 +200,5 @@ def _quoted(text: str) -> str:
 
 
 def _label(name: str, node: WorkflowNode) -> list[str]:
-    state = str(node.state) if node.state else node.kind
+    state = str(shown_state(node)) if node.state else node.kind
     return [part for part in (name, state, progress_text(node)) if part]

@@ -18,6 +18,7 @@ from coord.cli.workflows.graph import COLOURS, SYMBOLS
 from coord.cli.workflows.names import name_below, short_names
 from coord.cli.workflows.views import about, progress_text
 from coord.client import NodeState, Workflow, WorkflowNode
+from coord.client.workflows.shown import shown_state
 from coord.common.terminal.text import duration, printable
 
 _BAR: Final = 24
@@ -106,7 +107,8 @@ def _names(nodes: Sequence[WorkflowNode]) -> Mapping[str, str]:
 
 def _row(prefix: str, name: str, node: WorkflowNode) -> Iterator[RenderableType]:
     yield _name(prefix, name, node)
-    yield _line(str(node.state), COLOURS.get(node.state, ""))
+    state = shown_state(node)
+    yield _line(str(state), COLOURS.get(state, ""))
     yield _bar(node.done + node.failed, node.total) if node.total else Text("")
     words = [one for one in (progress_text(node), about(node)) if one]
     yield _line(printable("  ".join(words)))
@@ -114,11 +116,13 @@ def _row(prefix: str, name: str, node: WorkflowNode) -> Iterator[RenderableType]
 
 def _short_row(prefix: str, name: str, node: WorkflowNode) -> Iterator[RenderableType]:
     yield _name(prefix, name, node)
-    yield _line(progress_text(node) or str(node.state), COLOURS.get(node.state, ""))
+    state = shown_state(node)
+    yield _line(progress_text(node) or str(state), COLOURS.get(state, ""))
 
 
 def _name(prefix: str, name: str, node: WorkflowNode) -> Text:
-    symbol = (SYMBOLS[node.state], COLOURS.get(node.state, ""))
+    state = shown_state(node)
+    symbol = (SYMBOLS[state], COLOURS.get(state, ""))
     return Text.assemble((prefix, "dim"), symbol, f" {printable(name)}")
 
 

@@ -18,6 +18,7 @@ from coord.client import (
     WorkflowNode,
     WorkflowState,
 )
+from coord.client.workflows.shown import items_text, shown_state
 from coord.common.advice import command_line, in_quotes
 from coord.common.terminal.text import counted, duration, gist
 
@@ -97,6 +98,7 @@ def node_json(node: WorkflowNode) -> dict[str, Any]:
         "total": node.total,
         "done": node.done,
         "failed": node.failed,
+        "cancelled": node.cancelled,
         "live": node.live,
         "iteration": node.iteration,
         "workflow_id": node.workflow_id,
@@ -159,7 +161,7 @@ def node_row(node: WorkflowNode) -> tuple[object, ...]:
     """Return a line for a node."""
     return (
         node.name,
-        str(node.state),
+        str(shown_state(node)),
         progress_text(node),
         _tasks(node.task_ids),
         pairs_text(node.facts),
@@ -179,10 +181,7 @@ def progress_text(node: WorkflowNode) -> str:
     """Return how far a map or a loop is."""
     if node.kind == "loop" and node.iteration:
         return f"iteration {node.iteration}"
-    if not node.total:
-        return ""
-    failed = f", {node.failed:,} failed" if node.failed else ""
-    return f"{node.done + node.failed:,} of {node.total:,}{failed}"
+    return items_text(node) if node.total else ""
 
 
 def about(node: WorkflowNode) -> str:

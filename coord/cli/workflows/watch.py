@@ -12,6 +12,7 @@ from coord.cli.remote import Remote
 from coord.cli.workflows.options import WorkflowId
 from coord.cli.workflows.views import about, check_completed, progress_text, whole_json
 from coord.client import NodeState, Workflow, WorkflowNode
+from coord.client.workflows.shown import shown_state
 from coord.common.advice import command_line, in_quotes
 
 _TENTHS = 10
@@ -66,7 +67,7 @@ class _Known:
             seen = _gist_of(node)
             if node.state is not NodeState.BLOCKED and self._told.get(node.name) != seen:
                 self._told[node.name] = seen
-                words = (node.name, str(node.state), progress_text(node), about(node))
+                words = (node.name, str(shown_state(node)), progress_text(node), about(node))
                 yield "  ".join([word for word in words if word])
         ended = f"{workflow.nodes_ended} of {workflow.node_count} nodes ended"
         if self._told.get("") != workflow.state:

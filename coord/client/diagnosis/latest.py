@@ -245,7 +245,7 @@ class _Mover:
             options = (("--unpin", True), ("--task", task.task_id))
             raise self._denied or FailedPreconditionError(
                 f"task {task.task_id} has no current release, so nothing was changed. Start a"
-                f" worker that pins releases for {task.type!a} in queue {task.spec.queue!a}, or"
+                f" worker that pins releases for {task.type!r} in queue {task.spec.queue!r}, or"
                 f" unpin the run with {cited('coord deployment move', task.release, *options)},"
                 " and try again",
                 "VERSION_NOT_FOUND",

@@ -27,7 +27,7 @@ class Unserved(NamedTuple):
     def message(self) -> str:
         return (
             f"runs that are pinned to release {self.release}, such as {self.task_id}, cannot"
-            f" continue, because no worker in queue {self.queue!a} pins releases"
+            f" continue, because no worker in queue {self.queue!r} pins releases"
         )
 
     @property

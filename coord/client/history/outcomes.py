@@ -56,7 +56,7 @@ class Outcome(NamedTuple):
 
     def _too_large(self) -> NotFoundError:
         workflow_id = self.workflow.workflow_id
-        message = f"workflow {workflow_id!a} was purged, and {_TOO_LARGE}. {_REMEDY}"
+        message = f"workflow {workflow_id!r} was purged, and {_TOO_LARGE}. {_REMEDY}"
         return NotFoundError(message, "WORKFLOW_NOT_FOUND", {"workflow": workflow_id})
 
 

@@ -19,6 +19,7 @@ import msgpack
 
 from coord.client import Client, Compare, Delete, FailedPreconditionError, KeyValue, Put, prefix_end
 from coord.client.keys.confinement import namespace_prefix, unconfined
+from coord.common.advice import cited
 from coord.common.threads import LANGGRAPH, SESSION, thread_of
 from coord.security.credentials import Credentials, Origin
 
@@ -80,7 +81,8 @@ async def _check(
             raise FailedPreconditionError(
                 f"nothing was moved, because a key refers to the blob {name!r}, which the "
                 f"selection does not contain in namespace {home[:-1]!r} or in the default one. "
-                "Its thread may belong to another tenant: select only your own, with --thread",
+                "Its thread may belong to another tenant: select only your own, with "
+                f"{cited('coord kv move', ('--thread', 'ADAPTER:ID'))}",
                 "MOVE_CONFLICT",
             )
         return name
@@ -101,7 +103,11 @@ async def _check(
 
 
 def _taken(kind: str, name: str) -> FailedPreconditionError:
-    message = f"nothing was moved, because the {kind} {name!r} exists: delete one of the two"
+    delete = cited("coord kv del" if kind == "key" else "coord blob delete", name)
+    message = (
+        f"nothing was moved, because the {kind} {name!r} exists. To replace it, delete it with "
+        f"{delete} and repeat the move. To keep it, leave its counterpart out of the selection"
+    )
     return FailedPreconditionError(message, "MOVE_CONFLICT")
 
 
@@ -152,7 +158,8 @@ async def _move(client: Client, home: str, batch: list[KeyValue], blobs: Collect
         changes += Put(target, value, one.lease), Delete(one.key)
     if batch and not (await client.kv.txn(conditions, changes)).succeeded:
         raise FailedPreconditionError(
-            "keys changed during the move: stop the programs that write them, and move them again",
+            "keys changed during the move: stop the programs that write them, then finish the move "
+            "by repeating the same `coord kv move` command",
             "MOVE_CONFLICT",
         )
     return len(batch)

@@ -145,6 +145,7 @@ def _node(node: pb.WorkflowNode) -> WorkflowNode:
         quorum=node.quorum,
         question=node.question,
         request_id=node.request_id,
+        cancelled=node.cancelled,
     )
 
 

@@ -91,7 +91,7 @@ class Waiter:
         while True:
             found = await self._poll(0, end, for_handlers)
             if self.create_revision not in (0, found.create_revision):
-                message = f"workflow {self.workflow_id!a} was purged, and another now has its ID"
+                message = f"workflow {self.workflow_id!r} was purged, and another now has its ID"
                 raise NotFoundError(message, "WORKFLOW_NOT_FOUND", {"workflow": self.workflow_id})
             is_done = found.cleaned_up if for_handlers else found.finished
             if is_done or (end is not None and end.remaining_ms <= 0):

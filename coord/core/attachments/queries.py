@@ -93,7 +93,7 @@ def find_blob(
         if name in inputs or name in names_in(task.result):
             owner = task.flow.workflow
     blob = store.find_owned(owner, name)
-    shown = f"task {task_id}" if task_id else f"workflow {workflow_id!a}"
+    shown = f"task {task_id}" if task_id else f"workflow {workflow_id!r}"
     if blob is None:
         return blob_not_found(name, shown)
     if blob.content == DELETED:

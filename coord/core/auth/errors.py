@@ -90,7 +90,7 @@ def _used_join_token(values: Values) -> str:
 
 def _join_token_of_another_node(values: Values) -> str:
     return (
-        f"the join token was not issued for node {values['node_id']!a}: each token admits one "
+        f"the join token was not issued for node {values['node_id']!r}: each token admits one "
         "specific node"
     )
 
@@ -118,16 +118,16 @@ _PREPOSITIONS: Final = {"submit": "submit to", "work": "work on"}
 
 def _permission_denied(values: Values) -> str:
     verb, thing, namespace = values["verb"], values["thing"], values["namespace"]
-    who = f"user {values['user']!a}" if values["user"] else "the node"
+    who = f"user {values['user']!r}" if values["user"] else "the node"
     what = f"{who} may not {_PREPOSITIONS.get(verb, verb)} {_OBJECTS[thing]}"
     ask = "ask an administrator for a role that allows this"
     if thing == "key" and namespace:
         return (
-            f"{what}: roles in namespace {namespace!a} only cover keys that start with "
-            f"{namespace + '/'!a}; {ask}"
+            f"{what}: roles in namespace {namespace!r} only cover keys that start with "
+            f"{namespace + '/'!r}; {ask}"
         )
     if namespace:
-        return f"{what} in namespace {namespace!a}: {ask}"
+        return f"{what} in namespace {namespace!r}: {ask}"
     if thing in _IN_NAMESPACES:
         return (
             f"{what} in the default namespace: if your roles are in another namespace, select it "
@@ -139,8 +139,8 @@ def _permission_denied(values: Values) -> str:
 def _isolated(values: Values) -> str:
     owner = values["owner"]
     return (
-        f"user {values['user']!a} may not {values['verb']} the blobs of namespace {owner!a} or "
-        f"keys that start with {owner + '/'!a}, because a built-in role in the default namespace "
+        f"user {values['user']!r} may not {values['verb']} the blobs of namespace {owner!r} or "
+        f"keys that start with {owner + '/'!r}, because a built-in role in the default namespace "
         "does not cover them: request only other keys, or ask an administrator for a role in that "
         "namespace or in all"
     )
@@ -149,8 +149,8 @@ def _isolated(values: Values) -> str:
 def _namespace_has_keys(values: Values) -> str:
     namespace = values["namespace"]
     return (
-        f"keys that start with {namespace + '/'!a} already exist. The first role in namespace "
-        f"{namespace!a} gives them to that namespace, and takes them from the built-in roles of "
+        f"keys that start with {namespace + '/'!r} already exist. The first role in namespace "
+        f"{namespace!r} gives them to that namespace, and takes them from the built-in roles of "
         "the default namespace: choose another name, or confirm with --yes or `force`"
     )
 
@@ -167,9 +167,9 @@ def _foreign_lease(values: Values) -> str:
 
 
 def _foreign_namespace(values: Values) -> str:
-    where = f"namespace {values['namespace']!a}" if values["namespace"] else "the default namespace"
+    where = f"namespace {values['namespace']!r}" if values["namespace"] else "the default namespace"
     return (
-        f"user {values['user']!a} may not change blobs in {where}: select your own with "
+        f"user {values['user']!r} may not change blobs in {where}: select your own with "
         "--namespace, or ask an administrator for a role there that allows more than reading"
     )
 
@@ -177,26 +177,26 @@ def _foreign_namespace(values: Values) -> str:
 def _user_not_found(values: Values) -> str:
     if not values["user"]:
         return "no user was specified, and the caller is not a user"
-    return f"user {values['user']!a} does not exist"
+    return f"user {values['user']!r} does not exist"
 
 
 def _user_exists(values: Values) -> str:
-    return f"user {values['user']!a} already exists"
+    return f"user {values['user']!r} already exists"
 
 
 def _role_not_found(values: Values) -> str:
-    return f"role {values['role']!a} does not exist: list the roles with `coord role list`"
+    return f"role {values['role']!r} does not exist: list the roles with `coord role list`"
 
 
 def _role_in_use(values: Values) -> str:
     return (
-        f"role {values['role']!a} is still assigned to user {values['user']!a}: remove it from "
+        f"role {values['role']!r} is still assigned to user {values['user']!r}: remove it from "
         "the user first"
     )
 
 
 def _changed_meanwhile(values: Values) -> str:
-    what = f"{values['thing']} {values['name']!a}"
+    what = f"{values['thing']} {values['name']!r}"
     if values["mod_revision"] == "0":
         return f"{what} no longer exists: it was deleted concurrently"
     if values["expected"] == "0":
@@ -205,7 +205,7 @@ def _changed_meanwhile(values: Values) -> str:
 
 
 def _token_not_found(values: Values) -> str:
-    return f"token {values['token_id']!a} does not exist"
+    return f"token {values['token_id']!r} does not exist"
 
 
 def _used_secret(values: Values) -> str:
@@ -214,7 +214,7 @@ def _used_secret(values: Values) -> str:
 
 def _last_admin(values: Values) -> str:
     return (
-        f"{values['user']!a} is the last administrator: first give another user the admin role in "
+        f"{values['user']!r} is the last administrator: first give another user the admin role in "
         "all namespaces, and a password or a token that does not expire"
     )
 

@@ -394,3 +394,7 @@ EXACT_RATES_LEVEL: Final = 15
 """Setting a rate keeps all that was used of it, including fractions."""
 DEFAULT_PINS_LEVEL: Final = 15
 """Workers pin releases by default, and a run that began unpinned stays unpinned."""
+READABLE_NAMES_LEVEL: Final = 15
+"""The errors that the state stores have the letters of names, instead of escape codes."""
+CANCELLED_ITEMS_LEVEL: Final = 15
+"""A map counts the items that it cancelled separately from those that failed."""

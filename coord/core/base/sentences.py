@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from coord.core.base.quoting import with_letters
 from coord.core.base.refusal import Metadata, Reason, Rejected
 
 Values = Mapping[str, str]
@@ -40,7 +41,7 @@ def _limit_exceeded(values: Values) -> str:
     if "owner" not in values:
         return f"at most {limit} {of} are allowed"
     named = "user" if values["owner"] == "user" else "client name"
-    owner = _OWNERS.get(values["owner"]) or f"{named} {values['name']!a}"
+    owner = _OWNERS.get(values["owner"]) or f"{named} {values['name']!r}"
     return (
         f"{owner} has {values['used']} {_OF_MANY.get(of, of)}, which is its share of the "
         f"cluster-wide limit of {limit}: a single owner may hold at most nine times the remaining "
@@ -49,7 +50,7 @@ def _limit_exceeded(values: Values) -> str:
 
 
 def _stale_token(values: Values) -> str:
-    what = f"lock {values['lock']!a}" if "lock" in values else f"task {values['task_id']}"
+    what = f"lock {values['lock']!r}" if "lock" in values else f"task {values['task_id']}"
     current = values["current"] if values["current"] != "0" else "none"
     return f"{what}: fencing token {values['presented']} is stale (current token: {current})"
 
@@ -99,7 +100,7 @@ class Wording:
         """Return the text of a refusal, with states in lower case. A command that is refused before
         it reaches a handler already has its message."""
         if rejected.message:
-            return _shown_message(rejected)
+            return with_letters(_shown_message(rejected))
         shown = [
             (name, text.lower() if name == "state" else text) for name, text in rejected.metadata
         ]

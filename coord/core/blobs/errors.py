@@ -99,22 +99,22 @@ def _too_many_files(values: Values) -> str:
 
 def _crowded(values: Values) -> str:
     return (
-        f"too many unrelated blobs have the prefix {values['prefix']!a} followed by a digit:"
+        f"too many unrelated blobs have the prefix {values['prefix']!r} followed by a digit:"
         " delete them, or use another name"
     )
 
 
 def _damaged(values: Values) -> str:
     return (
-        f"blob {values['position']} under the prefix {values['prefix']!a} was deleted or"
+        f"blob {values['position']} under the prefix {values['prefix']!r} was deleted or"
         " overwritten: delete the other blobs with that prefix to start again without files"
     )
 
 
 def _not_found(values: Values) -> str:
     if values["owner"]:
-        return f"{values['owner']} has no blob {values['name']!a}"
-    return f"blob {values['name']!a} does not exist"
+        return f"{values['owner']} has no blob {values['name']!r}"
+    return f"blob {values['name']!r} does not exist"
 
 
 def _deleted(values: Values) -> str:
@@ -128,7 +128,7 @@ def _upload_not_found(values: Values) -> str:
 
 
 def _changed(values: Values) -> str:
-    return f"blob {values['name']!a} was replaced while it was being read: read it again"
+    return f"blob {values['name']!r} was replaced while it was being read: read it again"
 
 
 def _wrong_offset(values: Values) -> str:
@@ -136,7 +136,7 @@ def _wrong_offset(values: Values) -> str:
 
 
 def _runs(values: Values) -> str:
-    return f"workflow {values['workflow_id']!a} still needs its blobs: wait for it, or cancel it"
+    return f"workflow {values['workflow_id']!r} still needs its blobs: wait for it, or cancel it"
 
 
 SENTENCES: Final[Mapping[Case, Sentence]] = {

@@ -53,12 +53,12 @@ def awaited_key(state: State, task_id: str, signal: str) -> Blocker | None:
     _, serial, name, key, _ = at
     workflow = board_tables(state).flows.workflows.get(serial)
     if workflow is None:
-        board = f"board {name!a}"
+        board = f"board {name!r}"
         write = command_line("coord board set", Quoted(name), Quoted(key), "VALUE")
     else:
-        board = f"the board of workflow {workflow.name[1]!a}"
+        board = f"the board of workflow {workflow.name[1]!r}"
         owner = ("--workflow", Quoted(workflow.name[1]))
         write = command_line("coord board set", owner, Quoted(key), "VALUE")
-    why = f"a change of key {key!a} on {board}"
+    why = f"a change of key {key!r} on {board}"
     when = f"the key is written: {write}"
     return Blocker("dependency", key, "WAITING", f"{WAITING_FOR}{why}", when)

@@ -330,13 +330,13 @@ def _version_not_found(version: str) -> Rejected:
 
 def _not_found(values: Values) -> str:
     return (
-        f"unknown version {values['version']!a}: start a worker with that version first; `coord "
+        f"unknown version {values['version']!r}: start a worker with that version first; `coord "
         "deployment list` shows the known versions, and the full names of releases"
     )
 
 
 def _no_release(values: Values) -> str:
-    return f"release {values['version']!a} is unknown or retired: see `coord deployment list`"
+    return f"release {values['version']!r} is unknown or retired: see `coord deployment list`"
 
 
 def _no_other_version(version: str) -> Rejected:
@@ -348,7 +348,7 @@ def _no_other_version(version: str) -> Rejected:
 
 def _no_other(values: Values) -> str:
     return (
-        f"no other version handles the tasks of version {values['version']!a}, so the remaining "
+        f"no other version handles the tasks of version {values['version']!r}, so the remaining "
         "runs would be stuck: start workers with the other version first"
     )
 
@@ -360,8 +360,8 @@ def _other_version_of_run(run: str, actual: str, source: str) -> Rejected:
 
 
 def _other_of_run(values: Values) -> str:
-    actual = f"version {values['actual']!a}" if values["actual"] else "no version"
-    return f"{values['run']!a} is pinned to {actual}, not to {values['version']!a}"
+    actual = f"version {values['actual']!r}" if values["actual"] else "no version"
+    return f"{values['run']!r} is pinned to {actual}, not to {values['version']!r}"
 
 
 DEPLOYMENTS: Final = Domain(

@@ -119,13 +119,13 @@ def paused(state: State, queue: Queue) -> list[Blocker]:
     """Return what holds all tasks of a queue."""
     name = queue.name[1]
     if queue.deleting:
-        why = f"queue {name!a} is being deleted"
+        why = f"queue {name!r} is being deleted"
         return [Blocker(PAUSE, name, "QUEUE_BEING_DELETED", why, "never")]
     found = []
     if state.ctx.on_hold:
         found.append(Blocker(PAUSE, "", *ON_HOLD, "an operator runs `coord cluster resume`"))
     if queue.paused:
-        why = f"queue {name!a} is paused"
+        why = f"queue {name!r} is paused"
         found.append(Blocker(PAUSE, name, "QUEUE_PAUSED", why, "the queue is resumed"))
     return found
 

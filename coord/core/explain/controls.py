@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.common.advice import cited
+from coord.core.base.quoting import with_letters
 from coord.core.base.refusal import Reason
 from coord.core.base.sentences import counted, duration_text, time_left_text
 from coord.core.explain.relatives import Relatives
@@ -121,7 +122,9 @@ def retry_refusal(state: State, task: Task) -> list[tuple[str, str]]:
     if is_cleaned_up(state.task_tables, task.serial):
         return [("CLEANED_UP", "it cannot be retried, because cleanups have been triggered")]
     refused = None if task.flow else check_readmission(state.task_tables, task, state.level)
-    return [("RETRY_REFUSED", _NO_RETRY.get(refused.reason, refused.message))] if refused else []
+    if refused is None:
+        return []
+    return [("RETRY_REFUSED", _NO_RETRY.get(refused.reason) or with_letters(refused.message))]
 
 
 def _until(tables: TaskTables, run: int) -> str:

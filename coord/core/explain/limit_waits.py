@@ -76,9 +76,9 @@ def report_limit_waits(
     found, blockers, queue = list[tuple[str, str]](), list[Blocker](), state.queues[task.queue]
     for wait in limit_waits(state, task, now_ms, takes):
         own = [held_by_limit(one, holders_of(state, queue, one, caller)) for one in wait.obstacles]
-        said = f"its handler is waiting for limit {wait.name!a}"
+        said = f"its handler is waiting for limit {wait.name!r}"
         if wait.is_request:
-            said = f"a model request is waiting for budget {wait.name!a}"
+            said = f"a model request is waiting for budget {wait.name!r}"
         own = own or [_turn(wait)]
         found.append((AWAITS_LIMIT, f"{said}: {', and '.join(one.why for one in own)}"))
         found += [(one.reason, "") for one in own]

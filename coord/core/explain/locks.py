@@ -144,7 +144,7 @@ class LockReport:
         shares = share_count(self._locks, name)
         held = f"shared by {shares} holders, the oldest being" if shares > 1 else "held by"
         if lock.session_id:
-            return [f"{held} {lock.holder!a} of session {lock.session_id}"]
+            return [f"{held} {lock.holder!r} of session {lock.session_id}"]
         at = block_in(lock.holder)
         task = self._state.tasks.get(at[0])
         wait = ""
@@ -160,4 +160,4 @@ class LockReport:
 
 
 def _named(block: Block) -> str:
-    return f"{'shared ' if block.shared else ''}lock {block.name[1]!a}"
+    return f"{'shared ' if block.shared else ''}lock {block.name[1]!r}"

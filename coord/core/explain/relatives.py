@@ -128,6 +128,6 @@ def _holds_key(holder: Task, task: Task, key: str) -> bool:
 
 
 def _blocker(task: Task, kind: str, what: str, name: str, who: str) -> Blocker:
-    why = f"{who} holds the {what} {name!a} that it needs"
+    why = f"{who} holds the {what} {name!r} that it needs"
     when = f"{who} releases it: wait with ctx.call, or give the child a different {what}"
     return Blocker(kind, name, HELD_BY_PARENT, why, when, task.since_ms)

@@ -31,7 +31,7 @@ def awaited_agents(
             continue
         name, mailbox = request.mailbox[1], tables.mailboxes.get(request.mailbox)
         agent = None if mailbox is None else state.tasks.get(mailbox.instance)
-        why = f"mailbox {name!a} owes it a reply"
+        why = f"mailbox {name!r} owes it a reply"
         if why_held(tables, request.mailbox):
             when = f"an operator releases it: {command_line('coord mailbox list')}"
             found[name] = Blocker("mailbox", name, "WAITING", f"{why}, but is held", when)

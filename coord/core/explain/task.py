@@ -225,7 +225,7 @@ def _activity_of(state: State, now_ms: int, caller: Grants | None, task: Task) -
     blockers = blockers_of(state, queue, task, workers_of(state, queue.name), now_ms, ahead, caller)
     if blockers and blockers[0].reason != BEHIND:
         return f"is blocked: {blockers[0].why}"
-    return f"is ready in queue {task.queue[1]!a}"
+    return f"is ready in queue {task.queue[1]!r}"
 
 
 def _loaded_workers(causes: dict[str, int], workers: int) -> list[tuple[str, str]]:
@@ -258,15 +258,15 @@ def _stop_error(task: Task) -> list[tuple[str, str]]:
 def _blocking(task: Task) -> list[tuple[str, str]]:
     if task.needs is not None and is_ordered(task) and parked_reason(task):
         key = task.needs.concurrency_key
-        what = f"mailbox {mailbox_in(key)!a}" if mailbox_in(key) else f"ordered key {key!a}"
+        what = f"mailbox {mailbox_in(key)!r}" if mailbox_in(key) else f"ordered key {key!r}"
         return [("BLOCKS_KEY", f"it blocks {what} while it is parked")]
     if task.needs is not None and is_holder(task) and parked_reason(task):
         key = task.needs.concurrency_key
-        return [("BLOCKS_KEY", f"it blocks concurrency key {key!a} while it is parked")]
+        return [("BLOCKS_KEY", f"it blocks concurrency key {key!r} while it is parked")]
     if task.needs is None or not blocks_key(task):
         return []
     key = task.needs.concurrency_key
-    return [("BLOCKS_KEY", f"it blocks ordered key {key!a} until it is retried or cancelled")]
+    return [("BLOCKS_KEY", f"it blocks ordered key {key!r} until it is retried or cancelled")]
 
 
 def _release(state: State, task: Task, workers: list[int]) -> tuple[list[tuple[str, str]], Lead]:
@@ -321,7 +321,7 @@ def _way_to_fix(state: State, task: Task) -> tuple[str, Lead]:
 def _uncounted(task: Task) -> list[tuple[str, str]]:
     if task.spending is None or not task.spending.uncounted:
         return []
-    charges = [f"{amount} to {name!a}" for name, amount in sorted(task.spending.uncounted.items())]
+    charges = [f"{amount} to {name!r}" for name, amount in sorted(task.spending.uncounted.items())]
     said = f"it charged {', '.join(charges)}, but no budget of that name applies to it"
     return [("UNCOUNTED_CHARGE", f"{said} (create one with `coord limit set NAME --budget N`)")]
 
@@ -340,7 +340,7 @@ def _stuck_workers(
     some = ", ".join(shown[:_SHOWN_STUCK]) or "other tasks"
     more = ", ..." if shown and len(stuck) > len(shown[:_SHOWN_STUCK]) else ""
     said = f"stuck handlers of {some}{more} occupy {len(stuck)} of {slots} slots on "
-    return [("STUCK_SLOTS", f"{said}{hanging[0].name!a}" + (" and others" if hanging[1:] else ""))]
+    return [("STUCK_SLOTS", f"{said}{hanging[0].name!r}" + (" and others" if hanging[1:] else ""))]
 
 
 def _may_name(state: State, task_id: str, caller: Grants) -> bool:
@@ -430,18 +430,18 @@ def _parked(state: State, task: Task, info: TaskInfo) -> list[tuple[str, str]]:
     is_held = task.is_at_rest or task.serial in state.task_tables.family.controls.held.rows
     if info.place is None or is_held:
         return []
-    paused = ascii(info.place.workflow_id)
+    paused = repr(info.place.workflow_id)
     return [("WORKFLOW_PAUSED", f"workflow {paused} or one of its parents is paused")]
 
 
 def _suspended(info: TaskInfo, watched: list[Blocker]) -> tuple[str, str]:
     children = [child for name in info.waits_for if (child := child_in_signal(name))]
-    mailboxes = [ascii(mailbox) for name in info.waits_for if (mailbox := mailbox_in(name))]
+    mailboxes = [repr(mailbox) for name in info.waits_for if (mailbox := mailbox_in(name))]
     requests = [name[len(REPLY) :] for name in info.waits_for if name.startswith(REPLY)]
     others = [name for name in info.waits_for if not (child_in_signal(name) or mailbox_in(name))]
-    approvals = [ascii(approval[1]) for name in others if (approval := approval_in(name))]
+    approvals = [repr(approval[1]) for name in others if (approval := approval_in(name))]
     others = [name for name in others if not approval_in(name)]
-    names = " or ".join([ascii(name) for name in others if not name.startswith(REPLY)])
+    names = " or ".join([repr(name) for name in others if not name.startswith(REPLY)])
     awaited = [f"its child {' or '.join(children)}"] if children else []
     awaited += [f"a message in mailbox {' or '.join(mailboxes)}"] if mailboxes else []
     awaited += [f"the reply to request {' or '.join(requests)}"] if requests else []
@@ -489,7 +489,7 @@ def _retry_budget(state: State, task: Task) -> str:
 
 def _paused(state: State, queue: Queue) -> str:
     """The words for a paused queue, with the task that has paused it."""
-    said = f"queue {queue.name[1]!a} is paused"
+    said = f"queue {queue.name[1]!r} is paused"
     retries = state.task_tables.retries.get(queue.name)
     if retries is None or not retries.paused_by:
         return said
@@ -528,7 +528,7 @@ def _rejected(task: Task, given_back: GivenBack) -> tuple[str, str]:
     elif is_foreign(task):
         remedy = "it resumes on a worker like the one that began it"
     elif version := version_in(task.needs):
-        remedy = f"it resumes once `coord deployment move` moves it off version {version!a}"
+        remedy = f"it resumes once `coord deployment move` moves it off version {version!r}"
     obstacle = split_advice(reason)[0]
     return PARKED, f"it is parked because {obstacle} (worker {worker or '(unnamed)'}); {remedy}"
 
@@ -537,7 +537,7 @@ def _version_without_workers(state: State, task: Task) -> list[tuple[str, str]]:
     version = version_in(task.needs)
     if not version or state.task_tables.scheduling.versions.use_of(task.queue[0], version).workers:
         return []
-    said = f"it is pinned to version {version!a}, which has no workers"
+    said = f"it is pinned to version {version!r}, which has no workers"
     return [("VERSION", f"{said}: start one, or use `coord deployment move`")]
 
 

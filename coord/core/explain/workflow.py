@@ -132,7 +132,7 @@ def _doubts(state: State, workflow: Workflow) -> Iterator[NodeReason]:
 
 
 def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> tuple[str, Lead]:
-    name, shown = ascii(workflow.name[1]), workflow.state.name.lower()
+    name, shown = repr(workflow.name[1]), workflow.state.name.lower()
     status = _STATUS.get(shown, f"is {shown}")
     text = f"Workflow {name} {status}: {workflow.ended} of {in_all} nodes have finished"
     why = whole_reason(state, flow_tables(state), workflow, workflow.why)
@@ -217,7 +217,7 @@ def _why(
         how = command_line("coord workflow decide", run_id, name, *options)
         return f"{_why_undecided(does, node)}; decide with {how} or --reject", ()
     if isinstance(does, Wait):
-        names = " or ".join([ascii(name) for name in does.signals])
+        names = " or ".join([repr(name) for name in does.signals])
         return (
             f"it is waiting for the signal {names}" if names else "it is waiting for its timer",
             (),
@@ -241,7 +241,7 @@ def _why_child_undone(state: State, workflow: Workflow, place: int) -> _Said:
         return "its compensation is about to finish", ()
     child = flow_tables(state).workflows[serials[-1]]
     return (
-        f"it is waiting for workflow {child.name[1]!a} to be compensated",
+        f"it is waiting for workflow {child.name[1]!r} to be compensated",
         (),
         Lead(workflow_id=child.name[1]),
     )
@@ -323,9 +323,9 @@ def _why_child(state: State, workflow: Workflow, node: FlowNode) -> _Said:
         return _why_not_yet(workflow, "its workflow is about to start"), ()
     child, lead = units[0], Lead(workflow_id=units[0].name[1])
     if len(units) > 1:
-        return f"it is waiting for {len(units)} workflows, including {child.name[1]!a}", (), lead
+        return f"it is waiting for {len(units)} workflows, including {child.name[1]!r}", (), lead
     shown = "queued for its concurrency key" if is_queued(child) else child.state.name.lower()
-    return f"it is waiting for workflow {child.name[1]!a}, which is {shown}", (), lead
+    return f"it is waiting for workflow {child.name[1]!r}, which is {shown}", (), lead
 
 
 def _why_not_yet(workflow: Workflow, otherwise: str) -> str:
@@ -345,7 +345,7 @@ def _why_task(
     tasks = [task for serial in serials if (task := state.tasks.get(serial)) is not None]
     waiting = [task for task in tasks if not task.finished]
     if not waiting:
-        said = f"its next task for queue {does.queue!a} is about to be created"
+        said = f"its next task for queue {does.queue!r} is about to be created"
         return (_why_not_yet(workflow, said), ())
     running = [task for task in waiting if task.state is TaskState.CLAIMED]
     if not all(limit_waits(state, task, now_ms, takes) for task in running):

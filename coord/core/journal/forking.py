@@ -63,7 +63,7 @@ _CHILDREN_LOOKED_AT: Final = 10_000  # a journal cannot record more calls
 _TEXTS: Final = {
     "after": "its journal has only {0} entries",
     "payload": "its payload was dropped when it completed; pass the payload again",
-    "workflow": "it belongs to workflow {0!a}; use `coord workflow fork` or `coord workflow retry`",
+    "workflow": "it belongs to workflow {0!r}; use `coord workflow fork` or `coord workflow retry`",
     "child": "a child that it called is still running, and only the original would get the result;"
     " wait for the child or cancel it",
     "lock": "it was inside a ctx.lock block at that point, and the fork would continue without"
@@ -361,7 +361,7 @@ def _refusal_text(values: Values) -> str:
 
 def _reuse_text(values: Values) -> str:
     return (
-        f"user {values['user']!a} may not reuse approval {values['name']!a} in a fork, because it"
+        f"user {values['user']!r} may not reuse approval {values['name']!r} in a fork, because it"
         f" requires the role {values['roles']}: fork after entry {values['after']} to ask again"
     )
 

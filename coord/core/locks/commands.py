@@ -496,12 +496,12 @@ LockCommand = ByToken | ByHolder
 
 
 def _lock_not_held(values: Values) -> str:
-    return f"lock {values['name']!a} is not held"
+    return f"lock {values['name']!r} is not held"
 
 
 def _mode_conflict(values: Values) -> str:
     return (
-        f"holder {values['holder']!a} already holds or awaits {values['name']!a} in another mode "
+        f"holder {values['holder']!r} already holds or awaits {values['name']!r} in another mode "
         "or with other permits, and would wait for itself: release it first"
     )
 
@@ -509,13 +509,13 @@ def _mode_conflict(values: Values) -> str:
 def _limit_conflict(values: Values) -> str:
     unit = "parties" if values["kind"] == BARRIER else "permits"
     return (
-        f"{values['kind']} {values['name']!a} is in use with {values['agreed']} {unit}, not "
+        f"{values['kind']} {values['name']!r} is in use with {values['agreed']} {unit}, not "
         f"{values['requested']}: use the same number, or another name"
     )
 
 
 def _no_value(values: Values) -> str:
-    return f"lock {values['name']!a} is exclusive and has no value: use an election"
+    return f"lock {values['name']!r} is exclusive and has no value: use an election"
 
 
 def _admitting(tables: LockTables) -> set[Name]:

@@ -53,7 +53,7 @@ def why_held(tables: MailboxTables, name: Name) -> str:
     if serial in tables.failed:
         retry = f", or continue with {cited('coord task retry', task_id)}"
     return (
-        f"mailbox {name[1]!a} is held, because task {task_id} ended after answering messages that "
+        f"mailbox {name[1]!r} is held, because task {task_id} ended after answering messages that "
         "its saved state lacks. Discard the failed message or redrive all those that "
         f"{cited('coord mailbox dead-letters', name[1])} lists{retry}"
     )

@@ -135,7 +135,7 @@ def _check_right(ctx: Context, verb: Verb, topic: str) -> Rejected | None:
 def delivery_lost(values: Values) -> str:
     """Return the text of DELIVERY_LOST."""
     return (
-        f"message {values['offset']} of topic {values['topic']!a} was acknowledged or delivered "
+        f"message {values['offset']} of topic {values['topic']!r} was acknowledged or delivered "
         "again, so nothing was committed: raise the subscription's ack_wait_ms, or extend the "
         "delivery while you process it"
     )

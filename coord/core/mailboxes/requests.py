@@ -123,6 +123,6 @@ def failure_of(request: Request) -> Rejected | None:
 def request_failed(values: Values) -> str:
     """Return the text of REQUEST_FAILED."""
     return (
-        f"the request to mailbox {values['mailbox']!a} failed, because task {values['task_id']} "
+        f"the request to mailbox {values['mailbox']!r} failed, because task {values['task_id']} "
         f"is {values['state'].lower()}: {values['last_error'] or 'no error reported'}"
     )

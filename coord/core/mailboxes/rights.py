@@ -42,6 +42,6 @@ def check_author(ctx: Context, mailbox: Name, agent: Agent | None) -> Rejected |
 def author_is_gone(values: Values) -> str:
     """Return the message for an agent whose author no longer exists."""
     return (
-        f"its author, user {values['user']!a}, was deleted or disabled: restart one of its workers "
+        f"its author, user {values['user']!r}, was deleted or disabled: restart one of its workers "
         "as a user who may declare the agent"
     )

@@ -16,6 +16,7 @@ from coord.core.base.context import Context
 from coord.core.base.levels import ADOPT_ON_MOVE_LEVEL
 from coord.core.base.lines import Line
 from coord.core.base.names import Name
+from coord.core.base.quoting import stored_text
 from coord.core.base.refusal import Rejected
 from coord.core.mailboxes.instances import (
     adopt,
@@ -253,7 +254,8 @@ def follow_declaration(ctx: Context, tables: MailboxTables, name: Name, agent: A
     if version_in(task.needs) or not _is_idle(tables, name, task):
         return
     if not held_receipts(ctx, tables, task, own_receipts(tables, name, receipts(tables, task))):
-        _retire(ctx, tables, task, f"its agent has moved to {spec.type!a} in queue {spec.queue!a}")
+        reason = f"its agent has moved to {spec.type!a} in queue {spec.queue!a}"
+        _retire(ctx, tables, task, stored_text(ctx.level, reason))
         tables.mailboxes.edit(name).misses = 0
         if ctx.level >= ADOPT_ON_MOVE_LEVEL:
             # A retried task or a fork may have the turn now. Concurrency keys are per queue, so it

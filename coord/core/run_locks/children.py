@@ -8,6 +8,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
+from coord.core.base.quoting import stored_text
 from coord.core.locks.blocks import EXPIRED, NOT_BEGUN, BlockId, Stage
 from coord.core.locks.of_runs import end_block, is_held_back, set_aside, set_waits
 from coord.core.run_locks.state import RunLockTables
@@ -28,7 +29,7 @@ def expire_waits(ctx: Context, tables: RunLockTables, at: BlockId) -> None:
     is_inside = block.stage != Stage.ENDED and task is not None and task.keeps_locks
     overdue = [one for one, until_ms in tables.blocks.open_waits(at) if until_ms <= ctx.now_ms]
     if any(one != at[1] or (not is_inside and is_held_back(tables.locks, at)) for one in overdue):
-        note_error(tables.tasks, at[0], _GAVE_UP.format(block.name[1]))
+        note_error(tables.tasks, at[0], stored_text(ctx.level, _GAVE_UP.format(block.name[1])))
     waits = {one: until_ms for one, until_ms in block.waits if not 0 < until_ms <= ctx.now_ms}
     waits.setdefault(at[1], NOT_BEGUN if is_inside else EXPIRED)
     set_waits(ctx, tables.locks, at, waits.items())

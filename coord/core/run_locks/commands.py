@@ -113,7 +113,7 @@ def _enter(ctx: Context, tables: RunLockTables, command: EnterLock) -> Rejected 
         take_over(ctx, tables.locks, old, at)
         outcome = outcomes.granted(tables.blocks.rows[at].token)
     elif command.wait_ms == 0:
-        outcome = outcomes.timed_out(tables.locks, block)
+        outcome = outcomes.timed_out(ctx.level, tables.locks, block)
     else:
         tables.blocks.add(at, block)
         enter_queue(ctx, tables.locks, contender, command.wait_ms)

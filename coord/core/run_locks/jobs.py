@@ -92,7 +92,7 @@ def _review_block(ctx: Context, tables: RunLockTables, at: BlockId) -> None:
         tables.blocks.rows.edit(at).stage = int(Stage.ENTERED)
         _tell(ctx, tables, at, outcomes.granted(block.token))
     elif block.stage == Stage.WAITING and waiter_of(tables.locks, at, block) is None:
-        _refuse(ctx, tables, at, outcomes.timed_out(tables.locks, block))
+        _refuse(ctx, tables, at, outcomes.timed_out(ctx.level, tables.locks, block))
     is_lost = block.stage == Stage.ENTERED and held_by_block(tables.locks, at, block) is None
     if is_lost and task.lease is not None:  # its next claim decides whether it may continue
         stopping.begin(ctx, tables.tasks, task)
@@ -132,7 +132,7 @@ def _break_deadlock(ctx: Context, tables: RunLockTables, serial: int) -> int:
         if isinstance(found, KeyWaiter):
             _refuse_key(ctx, tables.tasks, found)
         else:
-            _refuse(ctx, tables, found[0], outcomes.deadlocked(found[1]))
+            _refuse(ctx, tables, found[0], outcomes.deadlocked(ctx.level, found[1]))
         tables.blocks.review((serial, 0))  # it may be part of another cycle too
     return search.steps // _SEARCHED_PER_STEP
 

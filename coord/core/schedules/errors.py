@@ -40,28 +40,28 @@ def may_not_cancel(user: str, run_id: str) -> Rejected:
 
 def _foreign_run(values: Values) -> str:
     return (
-        f"its author, user {values['user']!a}, may not cancel the previous run {values['run_id']}: "
+        f"its author, user {values['user']!r}, may not cancel the previous run {values['run_id']}: "
         "wait for that run to finish, or ask an operator to cancel it"
     )
 
 
 def _not_found(values: Values) -> str:
-    return f"schedule {values['schedule']!a} does not exist: `coord schedule list` shows all"
+    return f"schedule {values['schedule']!r} does not exist: `coord schedule list` shows all"
 
 
 def _busy(values: Values) -> str:
     name = values["schedule"]
     if "run_id" not in values:
-        return f"schedule {name!a} has a backfill in progress: wait for it, or cancel it first"
+        return f"schedule {name!r} has a backfill in progress: wait for it, or cancel it first"
     return (
-        f"run {values['run_id']} of schedule {name!a} has not finished, and the overlap policy "
+        f"run {values['run_id']} of schedule {name!r} has not finished, and the overlap policy "
         "allows only one: wait for it, cancel it, or use `coord schedule trigger --force`"
     )
 
 
 def _gone(values: Values) -> str:
     return (
-        f"its author, user {values['user']!a}, was deleted or disabled: put the schedule again as "
+        f"its author, user {values['user']!r}, was deleted or disabled: put the schedule again as "
         "a user who may start its runs"
     )
 

@@ -9,6 +9,7 @@ from coord.core.base.access import Thing, Verb
 from coord.core.base.authors import Author, current_rights
 from coord.core.base.context import Caller, Context
 from coord.core.base.levels import ISOLATION_LEVEL
+from coord.core.base.quoting import stored_text
 from coord.core.base.refusal import Rejected, denied
 from coord.core.schedules.errors import author_is_gone, may_not_cancel
 from coord.core.schedules.records import Run, Schedule, Target, task_of
@@ -109,7 +110,7 @@ def check_cancel(
 
 def cancel_run(ctx: Context, tables: ScheduleTables, schedule: Schedule, run: Run) -> None:
     """Cancel an open run. A task ends immediately, and a workflow after its grace period."""
-    reason = f"superseded by the next run of schedule {schedule.name[1]!a}"
+    reason = stored_text(ctx.level, f"superseded by the next run of schedule {schedule.name[1]!a}")
     if run.workflow_id:
         workflow, why = tables.flows.workflows.edit(run.serial), (int(Why.ASKED), reason)
         stop(ctx, tables.flows, workflow, WorkflowState.CANCELLED, why, DEFAULT_GRACE_MS)

@@ -68,18 +68,18 @@ def misplaced(
 ) -> list[Blocker]:
     """Why none of these workers of a queue has room for a scheduling class. `cause` is the
     `ReturnCause` of a task in it."""
-    some = f"a worker for queue {queue!a}"
+    some = f"a worker for queue {queue!r}"
     if not workers:
         return [Blocker(PLACEMENT, queue, NO_WORKERS, no_workers(queue), f"{some} connects")]
     count = connected(len(workers))
     offering = [one for one in workers if not is_draining(tables, one)]
     if not offering:
-        why = f"all workers for queue {queue!a} are draining; {count}"
+        why = f"all workers for queue {queue!r} are draining; {count}"
         return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} stops draining")]
     unmet = unmet_conditions(key, [offer_of(tables, one) for one in offering])
     if not unmet and any(has_rejected(tables, one, key) for one in offering):
         if cause == ReturnCause.FOREIGN_JOURNAL:
-            why = f"no eligible worker for queue {queue!a} can read its journal; {count}"
+            why = f"no eligible worker for queue {queue!r} can read its journal; {count}"
             return [Blocker(PLACEMENT, "journal", PARKED, why, f"{some} uses the same dialect")]
         if cause == ReturnCause.LOST_LOCK:
             why, when = "it has lost a lock", "an operator reruns the block or cancels the task"
@@ -91,18 +91,18 @@ def misplaced(
             when = "an operator moves the run, or removes the cause and restarts a worker"
             return [Blocker(PLACEMENT, "release", PARKED, "no worker can start its release", when)]
         if cause in OF_REPLAY:
-            why = f"no eligible worker for queue {queue!a} can replay it; {count}"
+            why = f"no eligible worker for queue {queue!r} can replay it; {count}"
             when = f"{some} runs the earlier code, or an operator resolves the task"
             return [Blocker(PLACEMENT, "journal", PARKED, why, when)]
-        why = f"every eligible worker for queue {queue!a} has rejected its payload; {count}"
+        why = f"every eligible worker for queue {queue!r} has rejected its payload; {count}"
         return [Blocker(PLACEMENT, "payload", PARKED, why, f"{some} runs code that accepts it")]
     if not unmet:
-        why = f"no single worker for queue {queue!a} meets all of the task's requirements; {count}"
+        why = f"no single worker for queue {queue!r} meets all of the task's requirements; {count}"
         return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} meets all of them")]
     found = []
     for kind, name, wanted, _, _ in unmet:
         said = has_it(kind, name, wanted)
-        why = f"no worker for queue {queue!a} {said}"
+        why = f"no worker for queue {queue!r} {said}"
         found.append(Blocker(PLACEMENT, name, MISPLACED, why, f"{some} {said}"))
     found[-1] = found[-1]._replace(why=f"{found[-1].why}; {count}")
     return found
@@ -119,7 +119,7 @@ def held_by_gang(queue: str, size: int, room: int) -> Blocker:
     workers of the queue had nothing else to do."""
     why = f"its gang of {size} tasks must start together"
     if room < size:
-        why += f", but the workers for queue {queue!a} can run at most {room} of them concurrently"
+        why += f", but the workers for queue {queue!r} can run at most {room} of them concurrently"
         return Blocker(PLACEMENT, "gang", GANG, why, f"the workers have capacity for {size} tasks")
     return Blocker(PLACEMENT, "gang", GANG, why, f"{size} slots are free at the same time")
 
@@ -129,7 +129,7 @@ def too_narrow_for_gang(kind: str, name: str, size: int) -> Blocker:
     other."""
     what = "concurrency key" if kind == CONCURRENCY else "limit"
     why = (
-        f"its gang of {size} tasks must start together, but {what} {name!a} does not have "
+        f"its gang of {size} tasks must start together, but {what} {name!r} does not have "
         "capacity for all of them"
     )
     return Blocker(
@@ -147,19 +147,19 @@ def behind_reserver(name: str, task_id: str, *, is_resource: bool) -> Blocker:
     """The blocker of a task for which a reservation leaves no room. `task_id` is the task that is
     next in line, or empty if the caller may not see it."""
     what, who = "resource" if is_resource else "limit", task_id or "a task of another queue"
-    why = f"the free capacity of {what} {name!a} is reserved for {who}, which is next in line"
+    why = f"the free capacity of {what} {name!r} is reserved for {who}, which is next in line"
     kind = PLACEMENT if is_resource else LIMIT
     return Blocker(kind, name, RESERVED, why, f"{who} has taken it")
 
 
 def no_workers(queue: str) -> str:
     """Say that a queue has no workers."""
-    return f"no worker is connected to queue {queue!a}"
+    return f"no worker is connected to queue {queue!r}"
 
 
 def waits_for(worker: str, key: str, left_ms: int) -> Blocker:
     """The blocker of a task whose worker has no room for it. `key`: its affinity key."""
-    why = f"it is waiting for worker {worker!a}, which owns affinity key {key!a}"
+    why = f"it is waiting for worker {worker!r}, which owns affinity key {key!r}"
     when = f"that worker has a free slot, or the affinity expires in {duration_text(left_ms)}"
     return Blocker(PLACEMENT, worker, AFFINITY, why, when)
 
@@ -223,16 +223,16 @@ def held_by_limit(one: Obstructed, holders: Sequence[str]) -> Blocker:
 
 def _said(one: Obstructed) -> str:
     """The limit, and the key of it that is in the way."""
-    name = f"limit {one.limit.name[1]!a}"
+    name = f"limit {one.limit.name[1]!r}"
     if one.key is None:
         return name
     _, label, value = one.key
-    return f"{name} for {label} {value!a}" if value else f"{name} for tasks without a {label}"
+    return f"{name} for {label} {value!r}" if value else f"{name} for tasks without a {label}"
 
 
 def _held_by_change(one: Obstructed) -> Blocker:
     name = one.limit.name[1]
-    why = f"the label of limit {name!a} was changed, and its tasks are being assigned new keys"
+    why = f"the label of limit {name!r} was changed, and its tasks are being assigned new keys"
     return Blocker(LIMIT, name, "LIMIT_CHANGING", why, "all tasks have their new keys")
 
 
@@ -242,7 +242,7 @@ def _held_for_ever(one: Obstructed) -> Blocker:
     if one.key is not None and one.limit.budget is not None:
         why = f"it needs {much}, but {_said(one)} has a budget of {one.limit.budget.amount}"
         return Blocker(kind, name, "BUDGET", why, f"that budget is raised to at least {one.cost}")
-    why = f"it needs {much} from limit {name!a}, which exceeds the limit's capacity"
+    why = f"it needs {much} from limit {name!r}, which exceeds the limit's capacity"
     return Blocker(kind, name, kind.upper(), why, f"the limit is raised to at least {much}")
 
 
@@ -298,7 +298,7 @@ def _held_for_a_while(one: Obstructed) -> Blocker:
 def held_by_key(key: str, most: int, running: Sequence[str]) -> Blocker:
     """The blocker of a concurrency key. `running`: some tasks that have it."""
     users = f" (running: {', '.join(running)})" if running else ""
-    why = f"concurrency key {key!a} allows {counted(most, 'task')} at a time{users}"
+    why = f"concurrency key {key!r} allows {counted(most, 'task')} at a time{users}"
     when = (
         "no task with this key is running"
         if most == 1
@@ -309,7 +309,7 @@ def held_by_key(key: str, most: int, running: Sequence[str]) -> Blocker:
 
 def held_exclusively(key: str, holder: str, state: str) -> Blocker:
     """The blocker of a task whose exclusive key the task `holder` has, which is in this `state`."""
-    why = f"concurrency key {key!a} is held by {holder}, which is {state}"
+    why = f"concurrency key {key!r} is held by {holder}, which is {state}"
     if state == "parked":
         why += f": {cited('coord task explain', holder)} shows how to continue it"
     reason = "KEY_BLOCKED" if state == "parked" else "CONCURRENCY"
@@ -320,7 +320,7 @@ def held_in_line(key: str, holder: str, state: str, ahead: int, workflow: str = 
     """The blocker of a task that waits for its turn. `holder` has the turn and is in this `state`,
     and `ahead` further tasks wait before this one. `workflow`: that of a holder which cannot be
     retried alone."""
-    why = f"ordered key {key!a} is held by {holder}, which is {state}"
+    why = f"ordered key {key!r} is held by {holder}, which is {state}"
     why += f", and {ahead} more {'task is' if ahead == 1 else 'tasks are'} ahead" if ahead else ""
     if state == "parked":
         why += f": {cited('coord task explain', holder)} shows how to continue it"
@@ -333,7 +333,7 @@ def held_in_line(key: str, holder: str, state: str, ahead: int, workflow: str = 
         )
     remedy = f"run {cited('coord task retry', holder)}"
     if workflow:
-        remedy = f"check whether its workflow {workflow!a} can be resumed"
+        remedy = f"check whether its workflow {workflow!r} can be resumed"
     advice = f"{remedy}, or run {cited('coord task cancel', holder)} to skip it"
     when = f"{holder} completes or is cancelled"
     return Blocker(CONCURRENCY, key, "KEY_BLOCKED", f"{why}: {advice}", when, holder=holder)

@@ -19,7 +19,7 @@ def limit_not_found(name: str) -> Rejected:
 
 def _limit_not_found(values: Values) -> str:
     name = values["name"]
-    return f"limit {name!a} does not exist: create it with `coord limit set`"
+    return f"limit {name!r} does not exist: create it with `coord limit set`"
 
 
 def limit_has_no_keys(name: str) -> Rejected:
@@ -31,7 +31,7 @@ def limit_has_no_keys(name: str) -> Rejected:
 
 def _no_keys(values: Values) -> str:
     name = values["name"]
-    return f"limit {name!a} has no keys: partition it by a label with `coord limit set --by`"
+    return f"limit {name!r} has no keys: partition it by a label with `coord limit set --by`"
 
 
 def infeasible(where: tuple[str, str], kind: str, name: str, wanted: str, workers: int) -> Rejected:
@@ -55,18 +55,18 @@ def _infeasible(values: Values) -> str:
     count = connected(int(values["workers"]))
     if kind in {"limit", "budget"}:
         what = "slots" if kind == "limit" else "units of budget"
-        why = f"it needs {wanted} {what} from limit {name!a}, which exceeds the limit's capacity"
+        why = f"it needs {wanted} {what} from limit {name!r}, which exceeds the limit's capacity"
     elif kind == "gang":
         why = (
-            f"the workers for queue {queue!a} can run at most {wanted} of its {name} tasks "
+            f"the workers for queue {queue!r} can run at most {wanted} of its {name} tasks "
             "concurrently"
         )
     elif kind == "worker":
-        why = f"no worker is connected to queue {queue!a}"
+        why = f"no worker is connected to queue {queue!r}"
     elif kind == "all":
-        why = f"no single worker for queue {queue!a} meets all of its requirements; {count}"
+        why = f"no single worker for queue {queue!r} meets all of its requirements; {count}"
     else:
-        why = f"no worker for queue {queue!a} {has_it(kind, name, wanted)}; {count}"
+        why = f"no worker for queue {queue!r} {has_it(kind, name, wanted)}; {count}"
     return (
         f"{values['field']} could never run: {why}; nothing was submitted (without "
         "refuse_infeasible, it would wait)"

@@ -155,7 +155,7 @@ def lacks_it(kind: str, name: str, wanted: str) -> str:
 
 
 def _tasks_of(kind: str) -> str:
-    return f"type {kind!a}" if kind else "tasks without a type"
+    return f"type {kind!r}" if kind else "tasks without a type"
 
 
 def _thing(kind: str, name: str, wanted: str) -> str:

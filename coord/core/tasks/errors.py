@@ -34,14 +34,14 @@ def _task_not_found(values: Values) -> str:
     task_id = values["task_id"]
     if "forgotten" not in values:
         return (
-            f"task {task_id!a} was not found: it never existed, or its retention period has expired"
+            f"task {task_id!r} was not found: it never existed, or its retention period has expired"
         )
     if "state" in values:
         is_dead = values["state"] == "dead"
         ending = "failed and was evicted" if is_dead else "was cancelled and purged"
         return f"task {task_id} {ending}; only its idempotency key is still stored"
     how = (
-        f"the retention policy of queue {values['queue']!a} purged it early"
+        f"the retention policy of queue {values['queue']!r} purged it early"
         if values["forgotten"] == "early"
         else "its retention period has expired"
     )
@@ -71,8 +71,8 @@ def type_conflict(queue: str, kind: str, own: str, other: str) -> Rejected:
 
 def _type_conflict(values: Values) -> str:
     return (
-        f"task type {values['type']!a} in queue {values['queue']!a} is handled by {values['own']!a}"
-        f" here, and by {values['other']!a} on workers of another application, so each would run"
+        f"task type {values['type']!r} in queue {values['queue']!r} is handled by {values['own']!r}"
+        f" here, and by {values['other']!r} on workers of another application, so each would run"
         " the other's tasks. Give each application its own queue with Agent(queue=...). If this is"
         " a deploy of the same application, stop its old workers first"
     )
@@ -144,7 +144,7 @@ def queue_not_found(queue: str) -> Rejected:
 
 def _queue_not_found(values: Values) -> str:
     return (
-        f"queue {values['queue']!a} does not exist: a queue is created when its first task is "
+        f"queue {values['queue']!r} does not exist: a queue is created when its first task is "
         "submitted"
     )
 
@@ -155,7 +155,7 @@ def queue_not_empty(queue: Queue, unfinished: int) -> Rejected:
 
 def _queue_not_empty(values: Values) -> str:
     return (
-        f"queue {values['queue']!a} has {values['unfinished']} unfinished tasks: wait for them to "
+        f"queue {values['queue']!r} has {values['unfinished']} unfinished tasks: wait for them to "
         "finish, or force the deletion to cancel them"
     )
 
@@ -166,7 +166,7 @@ def being_deleted(queue: Queue) -> Rejected:
 
 def _queue_being_deleted(values: Values) -> str:
     return (
-        f"queue {values['queue']!a} is being deleted: repeat the delete request until it finishes"
+        f"queue {values['queue']!r} is being deleted: repeat the delete request until it finishes"
     )
 
 
@@ -175,7 +175,7 @@ def being_redriven(queue: str) -> Rejected:
 
 
 def _queue_being_redriven(values: Values) -> str:
-    return f"queue {values['queue']!a} is still being redriven: retry when that has finished"
+    return f"queue {values['queue']!r} is still being redriven: retry when that has finished"
 
 
 def beyond_limit(name: str, cost: int) -> Rejected:
@@ -187,7 +187,7 @@ def beyond_limit(name: str, cost: int) -> Rejected:
 
 def _beyond_limit(values: Values) -> str:
     return (
-        f"a cost of {values['cost']} exceeds the capacity of limit {values['name']!a}: raise the "
+        f"a cost of {values['cost']} exceeds the capacity of limit {values['name']!r}: raise the "
         "limit or lower the cost"
     )
 
@@ -207,7 +207,7 @@ def over_quota(queue: Queue, quota: str, limit: int, used: int) -> Rejected:
 def _quota_exceeded(values: Values) -> str:
     used, limit, what = values["used"], values["limit"], values["quota"]
     return (
-        f"queue {values['queue']!a} would exceed its quota ({used} of {limit} {what} used), so "
+        f"queue {values['queue']!r} would exceed its quota ({used} of {limit} {what} used), so "
         "nothing was submitted: wait for its tasks to finish, or raise the quota"
     )
 
@@ -229,7 +229,7 @@ def over_namespace_quota(
 def _namespace_quota_exceeded(values: Values) -> str:
     used, limit, what = values["used"], values["limit"], values["quota"]
     name = values["namespace"]
-    whose = f"namespace {name!a}" if name else "the default namespace"
+    whose = f"namespace {name!r}" if name else "the default namespace"
     if values["of"] == "files":
         return (
             f"{whose} would exceed its quota ({used} of {limit} bytes), so the files were not"
@@ -273,7 +273,7 @@ def _idempotency_conflict(values: Values) -> str:
     task_id, place = values["task_id"], values["field"].removesuffix(".idempotency_key")
     whose = f"task {task_id}" if task_id else "another task in this request"
     return (
-        f"{place}: idempotency key {values['key']!a} is already used by {whose}, which has "
+        f"{place}: idempotency key {values['key']!r} is already used by {whose}, which has "
         "different content; nothing was submitted"
     )
 

@@ -72,43 +72,43 @@ def order_is_fixed(subscription: str) -> Rejected:
 
 
 def _not_found(values: Values) -> str:
-    return f"topic {values['topic']!a} does not exist: create it, or publish to it"
+    return f"topic {values['topic']!r} does not exist: create it, or publish to it"
 
 
 def _deleted(values: Values) -> str:
-    return f"topic {values['topic']!a} was deleted while it was being read"
+    return f"topic {values['topic']!r} was deleted while it was being read"
 
 
 def _no_subscription(values: Values) -> str:
     return (
-        f"topic {values['topic']!a} has no subscription {values['subscription']!a}: subscribe first"
+        f"topic {values['topic']!r} has no subscription {values['subscription']!r}: subscribe first"
     )
 
 
 def _behind(values: Values) -> str:
     return (
-        f"retention has removed offset {values['offset']} of topic {values['topic']!a}: continue "
+        f"retention has removed offset {values['offset']} of topic {values['topic']!r}: continue "
         f"from offset {values['first_offset']}, or from 0 for the oldest message"
     )
 
 
 def _ahead(values: Values) -> str:
     return (
-        f"offset {values['offset']} is beyond the end of topic {values['topic']!a}, whose last "
+        f"offset {values['offset']} is beyond the end of topic {values['topic']!r}, whose last "
         f"offset is {values['last_offset']}: if the topic was recreated, read it from 0"
     )
 
 
 def _mismatch(values: Values) -> str:
     return (
-        f"the last offset of topic {values['topic']!a} is {values['last_offset']}, not "
+        f"the last offset of topic {values['topic']!r} is {values['last_offset']}, not "
         f"{values['expected']}, so nothing was published: read the new messages and retry"
     )
 
 
 def _full(values: Values) -> str:
     return (
-        f"topic {values['topic']!a} is full ({values['used']} of {values['limit']} "
+        f"topic {values['topic']!r} is full ({values['used']} of {values['limit']} "
         f"{values['unit']} used), so nothing was published: wait for its consumers, or raise the "
         "limit"
     )
@@ -116,21 +116,21 @@ def _full(values: Values) -> str:
 
 def _too_large(values: Values) -> str:
     return (
-        f"the message has {values['size']} bytes, but topic {values['topic']!a} retains only "
+        f"the message has {values['size']} bytes, but topic {values['topic']!r} retains only "
         f"{values['limit']}: raise its max_bytes"
     )
 
 
 def _conflict(values: Values) -> str:
     return (
-        f"message ID {values['message_id']!a} was already used in topic {values['topic']!a} with "
+        f"message ID {values['message_id']!r} was already used in topic {values['topic']!r} with "
         "a different value or key, so nothing was published: use a new ID"
     )
 
 
 def _fixed(values: Values) -> str:
     return (
-        f"`ordered` cannot be changed on the existing subscription {values['subscription']!a}: "
+        f"`ordered` cannot be changed on the existing subscription {values['subscription']!r}: "
         "unsubscribe first, or use another name"
     )
 
@@ -138,7 +138,7 @@ def _fixed(values: Values) -> str:
 def _not_empty(values: Values) -> str:
     command = cited("coord mailbox delete", values["mailbox"], ("--force", True))
     return (
-        f"mailbox {values['mailbox']!a} has unread messages, dead letters or its agent's state: "
+        f"mailbox {values['mailbox']!r} has unread messages, dead letters or its agent's state: "
         f"force the deletion to discard them, as with {command}"
     )
 

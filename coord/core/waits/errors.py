@@ -75,7 +75,7 @@ def obstacle_text(why: str, roles: str) -> str:
 
 
 def _approval(values: Values) -> str:
-    return f"approval {values['name']!a} of task {values['task_id']}"
+    return f"approval {values['name']!r} of task {values['task_id']}"
 
 
 def _not_pending(values: Values) -> str:
@@ -104,7 +104,7 @@ def _repeated(values: Values) -> str:
 def _later_question(values: Values) -> str:
     task_id, question_id = values["task_id"], values["question_id"]
     return (
-        f"task {task_id} has asked more than one question, so the signal {values['name']!a} could"
+        f"task {task_id} has asked more than one question, so the signal {values['name']!r} could"
         f" be meant for another. Review question {question_id} with"
         f" {cited('coord task journal', task_id)}, then use its ID as the signal's name:"
         f" {cited('coord task signal', task_id, question_id, ('--value', 'ANSWER'))}"
@@ -112,13 +112,13 @@ def _later_question(values: Values) -> str:
 
 
 def _already_decided(values: Values) -> str:
-    by = f" by {values['user']!a}" if values["user"] else ""
+    by = f" by {values['user']!r}" if values["user"] else ""
     return f"{_approval(values)} was already {values['decision']}{by}, and a decision is final"
 
 
 def _may_not_decide(values: Values) -> str:
     why = obstacle_text(values["why"], values["roles"])
-    return f"user {values['user']!a} may not decide {_approval(values)}: {why}"
+    return f"user {values['user']!r} may not decide {_approval(values)}: {why}"
 
 
 def _reserved(values: Values) -> str:

@@ -267,16 +267,16 @@ _OBSTACLES: Final = {
     Obstacle.FINAL: "it is {state}",
     Obstacle.COMPENSATING: "its compensation is running",
     Obstacle.COMPENSATED: "compensation has run in {where}",
-    Obstacle.HANDLED: "workflow {0!a} has already continued without it",
-    Obstacle.PURGED: "a task or child workflow of node {0!a} was purged",
-    Obstacle.CLEANED_UP: "cleanups (ctx.on_exit) may have released what node {0!a} was using",
-    Obstacle.CUT: "the nodes that the task of {0!a} added while it was stopping were dropped",
-    Obstacle.LOOP: "loop {0!a} has reached its max_iterations",
-    Obstacle.GUARD: "a guard would stop node {0!a} again",
-    Obstacle.OPTION: "its data has no valid value for a key, label or delay of node {0!a}",
-    Obstacle.LISTS: "map {0!a} would get the same unusable lists again",
-    Obstacle.FACT: "the condition of node {0!a} would get the same unusable fact again",
-    Obstacle.DELETED: "node {0!a} needs a result that was deleted with its queue",
+    Obstacle.HANDLED: "workflow {0!r} has already continued without it",
+    Obstacle.PURGED: "a task or child workflow of node {0!r} was purged",
+    Obstacle.CLEANED_UP: "cleanups (ctx.on_exit) may have released what node {0!r} was using",
+    Obstacle.CUT: "the nodes that the task of {0!r} added while it was stopping were dropped",
+    Obstacle.LOOP: "loop {0!r} has reached its max_iterations",
+    Obstacle.GUARD: "a guard would stop node {0!r} again",
+    Obstacle.OPTION: "its data has no valid value for a key, label or delay of node {0!r}",
+    Obstacle.LISTS: "map {0!r} would get the same unusable lists again",
+    Obstacle.FACT: "the condition of node {0!r} would get the same unusable fact again",
+    Obstacle.DELETED: "node {0!r} needs a result that was deleted with its queue",
     Obstacle.TOO_LARGE: "it has more than {0} nodes and items to examine",
 }
 _FORK: Final = "start a new run with {}"
@@ -290,19 +290,19 @@ _SET_KEY: Final = (
     " {3}"
 )
 _FORKS: Final = {
-    "board_mixed": "a node that would run again wrote board key {2!a}, and an update that the fork"
+    "board_mixed": "a node that would run again wrote board key {2!r}, and an update that the fork"
     " would inherit is based on that value" + _SET_KEY,
-    "board_lost": "the value that board key {2!a} had before node {0!a} is no longer stored"
+    "board_lost": "the value that board key {2!r} had before node {0!r} is no longer stored"
     + _SET_KEY,
     "board_full": "its board has outgrown its history, so the writes of the nodes that would run"
     " again cannot be undone; retry the failed nodes, or start a new workflow",
-    "added": "node {0!a} was added by a task; fork from the node that added it with {1}",
-    "child": "node {0!a} belongs to a child workflow; fork from the child's node with {1}",
-    "removed": "the new definition has no node {0!a}",
-    "input": "the input of node {0!a} cannot be replaced, because it is a map, a wait, an approval,"
+    "added": "node {0!r} was added by a task; fork from the node that added it with {1}",
+    "child": "node {0!r} belongs to a child workflow; fork from the child's node with {1}",
+    "removed": "the new definition has no node {0!r}",
+    "input": "the input of node {0!r} cannot be replaced, because it is a map, a wait, an approval,"
     " a task without arguments or a loop with several; fork from an earlier node, or start a new"
     " workflow with another input",
-    "purged": "the result of node {0!a} was purged with its queue; fork from a point that runs that"
+    "purged": "the result of node {0!r} was purged with its queue; fork from a point that runs that"
     " node again, or start a new workflow",
 }
 _COMMITS: Final = {
@@ -322,13 +322,13 @@ _COMMITS: Final = {
 
 def _workflow_not_found(values: Values) -> str:
     name = values["workflow"]
-    return f"workflow {name!a} was not found: it never existed, or its retention period has expired"
+    return f"workflow {name!r} was not found: it never existed, or its retention period has expired"
 
 
 def _definition_not_found(values: Values) -> str:
     name = values["definition"]
     return (
-        f"no definition has the name or digest {name!a}: start the workflow from its file, or "
+        f"no definition has the name or digest {name!r}: start the workflow from its file, or "
         "store the definition first"
     )
 
@@ -337,15 +337,15 @@ def _node_not_found(values: Values) -> str:
     name, node = values["workflow"], values["node"]
     if node in {"on_failure", "on_exit"}:
         return (
-            f"workflow {name!a} has no node {node!a}: a handler is not a node, so retry its task "
+            f"workflow {name!r} has no node {node!r}: a handler is not a node, so retry its task "
             "with `coord task retry`"
         )
-    return f"workflow {name!a} has no node {node!a}: list its nodes with `coord workflow get`"
+    return f"workflow {name!r} has no node {node!r}: list its nodes with `coord workflow get`"
 
 
 def _workflow_ended(values: Values) -> str:
     name, state = values["workflow"], values["state"]
-    text = f"workflow {name!a} is {state}, so it no longer accepts this request"
+    text = f"workflow {name!r} is {state}, so it no longer accepts this request"
     if state in {"failed", "timed_out"}:
         return f"{text}; {cited('coord workflow explain', name)} shows how to resume it"
     return text
@@ -356,22 +356,22 @@ def not_resumable_text(values: Values) -> str:
     name, obstacle, subject = values["workflow"], values["obstacle"], values["subject"]
     fork = cited("coord workflow fork", name, values["fork"])
     if obstacle == Obstacle.STOPPING:
-        return f"workflow {name!a} is still stopping its tasks: try again when it has stopped"
+        return f"workflow {name!r} is still stopping its tasks: try again when it has stopped"
     if obstacle == Obstacle.HANDLERS:
         return (
-            f"workflow {name!a} can be resumed once the handlers of {subject!a} have finished or"
+            f"workflow {name!r} can be resumed once the handlers of {subject!r} have finished or"
             " their tasks are cancelled"
         )
     if obstacle == Obstacle.KEPT:
         return (
-            f"node {subject!a} is not what stopped workflow {name!a}: resume the workflow with"
+            f"node {subject!r} is not what stopped workflow {name!r}: resume the workflow with"
             f" {cited('coord workflow redrive', name)}, or run the node again in a new one with"
             f" {fork}"
         )
-    where = "it" if subject == name else f"its child {subject!a}"
+    where = "it" if subject == name else f"its child {subject!r}"
     why = _OBSTACLES[Obstacle(obstacle)].format(subject, where=where, state=values["state"].lower())
     return (
-        f"workflow {name!a} cannot be resumed: {why}; {_INSTEAD.get(obstacle, _FORK).format(fork)}"
+        f"workflow {name!r} cannot be resumed: {why}; {_INSTEAD.get(obstacle, _FORK).format(fork)}"
     )
 
 
@@ -381,13 +381,13 @@ def _bad_fork(values: Values) -> str:
     key = Quoted(values["instead"])  # if the obstacle is on the board
     set_key = cited("coord board set", ("--workflow", Quoted(name)), key, "VALUE")
     why = _FORKS[values["why"]].format(node, instead, key, set_key)
-    return f"workflow {name!a} cannot be forked: {why}"
+    return f"workflow {name!r} cannot be forked: {why}"
 
 
 def _node_not_open(values: Values) -> str:
     node, state = values["node"], values["state"]
     return (
-        f"node {node!a} of workflow {values['workflow']!a} is {state}: {_WANTED[values['wanted']]}"
+        f"node {node!r} of workflow {values['workflow']!r} is {state}: {_WANTED[values['wanted']]}"
     )
 
 
@@ -395,15 +395,15 @@ def _busy(values: Values) -> str:
     name, node = values["workflow"], values["node"]
     if not node:
         return (
-            f"the cluster is still evaluating many workflows, possibly including {name!a}: try "
+            f"the cluster is still evaluating many workflows, possibly including {name!r}: try "
             "again"
         )
-    return f"workflow {name!a} is still advancing from node {node!a}: try again"
+    return f"workflow {name!r} is still advancing from node {node!r}: try again"
 
 
 def _too_early(values: Values) -> str:
     return (
-        f"approval {values['node']!a} of workflow {values['workflow']!a} is not open yet, so the"
+        f"approval {values['node']!r} of workflow {values['workflow']!r} is not open yet, so the"
         " decision was not recorded: wait for it with 'coord workflow decide --wait', or with"
         " wait_for_approval() in Python"
     )
@@ -411,7 +411,7 @@ def _too_early(values: Values) -> str:
 
 def _repeated(values: Values) -> str:
     return (
-        f"approval {values['node']!a} of workflow {values['workflow']!a} needs the ID of the"
+        f"approval {values['node']!r} of workflow {values['workflow']!r} needs the ID of the"
         " request that you reviewed, because a retry has opened it again (pending:"
         f" {values['request_id']}). Review it with `coord workflow approvals`, then pass its ID as"
         " --request or request_id"
@@ -420,8 +420,8 @@ def _repeated(values: Values) -> str:
 
 def _other_request(values: Values) -> str:
     return (
-        f"request {values['given']} is not the current request of approval {values['node']!a} of"
-        f" workflow {values['workflow']!a}, so the decision was not recorded."
+        f"request {values['given']} is not the current request of approval {values['node']!r} of"
+        f" workflow {values['workflow']!r}, so the decision was not recorded."
         " `coord workflow approvals` lists the pending ones"
     )
 
@@ -429,24 +429,24 @@ def _other_request(values: Values) -> str:
 def _already_decided(values: Values) -> str:
     user, node = values["user"], values["node"]
     return (
-        f"user {user!a} has already made a different decision on {node!a}, which cannot be changed"
+        f"user {user!r} has already made a different decision on {node!r}, which cannot be changed"
     )
 
 
 def _others_decide(values: Values) -> str:
     user, node, roles = values["user"], values["node"], values["roles"]
     if roles:
-        return f"user {user!a} may not decide on {node!a}: that requires the role {roles}"
+        return f"user {user!r} may not decide on {node!r}: that requires the role {roles}"
     return (
-        f"user {user!a} started workflow {values['workflow']!a}, so another user must decide on "
-        f"{node!a} (set starter_may_decide to allow this)"
+        f"user {user!r} started workflow {values['workflow']!r}, so another user must decide on "
+        f"{node!r} (set starter_may_decide to allow this)"
     )
 
 
 def _bypass(values: Values) -> str:
     return (
-        f"this would bypass the approval {values['node']!a} in workflow {values['workflow']!a},"
-        f" which user {values['user']!a} may not grant alone: ask a user with the role"
+        f"this would bypass the approval {values['node']!r} in workflow {values['workflow']!r},"
+        f" which user {values['user']!r} may not grant alone: ask a user with the role"
         f" {values['roles']} to run `coord workflow decide`, or cancel the workflow"
     )
 
@@ -455,14 +455,14 @@ def _conflict(values: Values) -> str:
     name, field = values["workflow"], values["field"]
     these = f"these {field}" if field.endswith("s") else f"this {field}"
     return (
-        f"workflow {name!a} already exists and was not started with {these}: use a different id to "
+        f"workflow {name!r} already exists and was not started with {these}: use a different id to "
         "start a new one"
     )
 
 
 def _renamed(values: Values) -> str:
     return (
-        f"the definition of workflow {values['workflow']!a} is named {values['name']!a}: an "
+        f"the definition of workflow {values['workflow']!r} is named {values['name']!r}: an "
         "upgrade or a fork must keep that name"
     )
 
@@ -477,13 +477,13 @@ def _bad_option(values: Values) -> str:
     if values["problem"] == "large":
         return (
             f"the workflow was not started: it takes its {values['option']} from"
-            f" {values['source']!a}, but the cluster does not read an input of more than 1 MiB;"
+            f" {values['source']!r}, but the cluster does not read an input of more than 1 MiB;"
             " store the large part as a blob and pass its name"
         )
     is_missing = values["problem"] == "missing"
     problem = "is missing" if is_missing else "is not a short line of text or a whole number"
     return (
-        f"the workflow was not started: it takes its {values['option']} from {values['source']!a},"
+        f"the workflow was not started: it takes its {values['option']} from {values['source']!r},"
         f" which {problem}; fix the input, or pass null to run without the key"
     )
 

@@ -147,7 +147,7 @@ def _check_node(
         made = [serial for serial in node.tasks if serial in state.tasks]
         invariant(made == units, "tasks of a map", (where, units))
         counted = node.done + node.failed <= node.next <= node.total
-        invariant(counted, "items of a map", where)
+        invariant(counted and node.cancelled <= node.failed, "items of a map", where)
         window = spec.map.window or DEFAULT_WINDOW
         in_room = node.live + node.grown <= window or workflow.state not in GOES_ON
         invariant(in_room, "window of a map", where)

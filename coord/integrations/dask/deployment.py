@@ -103,7 +103,7 @@ def deploy(
     deployment = Deployment(dask_client, client, name, config.queues, slots, subscribes)
     options = [
         f"--endpoints={','.join(nodes)}",
-        f"--namespace={own.namespace}",
+        *([f"--namespace={own.namespace}"] if own.namespace else []),
         f"--log-level={log_level}",
         f"--queues={','.join(config.queues)}",
         f"--drain-timeout-ms={config.drain_timeout_ms}",

@@ -229,7 +229,7 @@ class _Endpoint:
             "webhook refused",
             kind=str(error.status),
             topic=f"webhook/{self._name}",
-            delivery=ascii(delivery[:100])[1:-1],
+            delivery=repr(delivery[:100])[1:-1],
             status=error.status,
             error=str(error),
         )

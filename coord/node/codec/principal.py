@@ -25,7 +25,7 @@ def principal_text(principal: Principal) -> str:
         return text
     kind, name = principal
     if not kind or _SEPARATOR in kind:
-        raise ValueError(f"invalid principal kind {kind!a}: it must be a string without a colon")
+        raise ValueError(f"invalid principal kind {kind!r}: it must be a string without a colon")
     return f"{kind}{_SEPARATOR}{name}"
 
 

@@ -19,12 +19,13 @@ import msgpack
 
 from coord.common.checksum import crc32
 from coord.common.records import NamedTuple
-from coord.core.base.levels import LARGE_RESULTS_LEVEL
+from coord.core.base.levels import CANCELLED_ITEMS_LEVEL, LARGE_RESULTS_LEVEL
 from coord.core.base.request import Labels
 from coord.core.base.values import KEY_BYTES, Value
 from coord.core.costs.ancestry import TASK as TASK  # noqa: PLC0414 - the kinds of records
 from coord.core.costs.ancestry import WORKFLOW as WORKFLOW  # noqa: PLC0414
 from coord.core.tasks.attempts.model_calls import ReportedCall
+from coord.core.workflows.queries.views import NodeShape
 from coord.node.codec.values import ref_unpacker
 
 STATES: Final = {
@@ -167,6 +168,7 @@ class WorkflowBody(NamedTuple):
 _NEW_FIELDS: Final[Mapping[type, Mapping[int, str]]] = {
     TaskBody: {9: "payload_form", 10: "merged_into", LARGE_RESULTS_LEVEL: "blobs"},
     WorkflowBody: {LARGE_RESULTS_LEVEL: "blobs"},
+    NodeShape: {CANCELLED_ITEMS_LEVEL: "cancelled"},
     FlowInput: {9: "is_value"},
     ReportedCall: {10: "kind"},
 }

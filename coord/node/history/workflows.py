@@ -18,7 +18,7 @@ from coord.core.workflows.definitions.model import Child, digests_of, queues_of
 from coord.core.workflows.queries import views
 from coord.core.workflows.state.records import Workflow, is_handler
 from coord.core.workflows.state.tables import FlowTables, flow_tables
-from coord.node.history.records import FlowInput, WorkflowBody
+from coord.node.history.records import FlowInput, WorkflowBody, fields_at
 from coord.node.history.terms import term
 from coord.node.history.values import blobs_of, is_list_kept
 
@@ -101,10 +101,11 @@ def body_of(state: State, workflow: Workflow) -> tuple[views.WorkflowInfo, Workf
         results = workflow_results(tables, workflow)
         if not is_list_kept(state, results):
             results = None
+    shape_fields = fields_at(views.NodeShape, state.level)
     nodes = tuple(
         (
             views.node_info(state, workflow, place),
-            views.node_shape(state, workflow_id, node.name, namespace),
+            views.node_shape(state, workflow_id, node.name, namespace)[:shape_fields],
         )
         for place, node in enumerate(tables.graph(workflow).nodes[:_MAX_NODES])
         if node is not GONE

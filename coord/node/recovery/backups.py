@@ -60,9 +60,9 @@ def restore_file(
         name = reader.manifest.cluster_id
         if name != target.cluster_id:
             raise BackupError(
-                f"{reader.name} is a backup of cluster {name!a}, but this node is configured for "
-                f"cluster {target.cluster_id!a}; choose another backup, or set cluster_id to "
-                f"{name!a}: a restored cluster keeps its name"
+                f"{reader.name} is a backup of cluster {name!r}, but this node is configured for "
+                f"cluster {target.cluster_id!r}; choose another backup, or set cluster_id to "
+                f"{name!r}: a restored cluster keeps its name"
             )
         fs = fs or OsFileSystem()
         restore(_Backup(reader, target.data_dir / "history", fs), target, fs)

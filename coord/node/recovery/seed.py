@@ -118,7 +118,7 @@ def _copy_state(source: Source, target: Target, writer: SnapshotWriter) -> tuple
         for name, row in decode_snapshot(chunks, each_ref(refs.add)):
             if name not in known:
                 raise RecoveryError(
-                    f"{source.name} is from a newer build: it has an unknown table {name!a}; "
+                    f"{source.name} is from a newer build: it has an unknown table {name!r}; "
                     "upgrade coord to restore it"
                 )
             if name == META:

@@ -283,7 +283,7 @@ class Authenticator:
         if user_behind(self._host.state, caller.principal) is not None:
             raise problem  # the proof itself has ended
         why = (
-            f"user {caller.user[:80]!a} does not exist or is disabled: ask an administrator to "
+            f"user {caller.user[:80]!r} does not exist or is disabled: ask an administrator to "
             "create or enable it (coord user)"
         )
         return self._when_known(

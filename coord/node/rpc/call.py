@@ -294,7 +294,7 @@ class Call:
             return math.inf
         if not isinstance(text, str) or not _is_decimal(text):
             raise errors.invalid(
-                f"metadata {STALE_KEY} is {text!a}; it must be a decimal number or {HOWEVER_OLD!a}",
+                f"metadata {STALE_KEY} is {text!r}; it must be a decimal number or {HOWEVER_OLD!r}",
                 STALE_KEY,
             )
         return int(text)

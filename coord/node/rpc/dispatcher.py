@@ -45,7 +45,7 @@ from coord.replication.port import (
 )
 
 _ETCD_PATHS: Final = ("/etcdserverpb.", "/v3lockpb.", "/v3electionpb.")
-_MAX_MESSAGE_CHARS: Final = 1_000
+_MAX_ERROR_BYTES: Final = 1_000  # gRPC may triple that in a header, and limits headers to 8 KiB
 # The pauses between attempts while no node serves the call. A change of leadership ends a pause.
 _LOOK_AGAIN_S: Final = 0.05
 _MAX_LOOK_AGAIN_S: Final = 0.5
@@ -258,8 +258,8 @@ class Dispatcher(grpc.GenericRpcHandler):
             failure = like_etcd(failure)
         if self._debug:
             self._log.debug("call.refused", method=method.path, reason=failure.reason)
-        if len(failure.message) > _MAX_MESSAGE_CHARS:
-            failure.message = failure.message[:_MAX_MESSAGE_CHARS]
+        encoded = failure.message.encode(errors="backslashreplace")
+        failure.message = encoded[:_MAX_ERROR_BYTES].decode(errors="ignore")
         return failure
 
     async def _serve(self, method: Method, call: Call) -> bytes:
@@ -312,7 +312,7 @@ class Dispatcher(grpc.GenericRpcHandler):
         wait_s = rates.take(user)
         if wait_s:
             raise errors.too_fast(
-                f"user {user!a} has exceeded the limit of calls per second", wait_s
+                f"user {user!r} has exceeded the limit of calls per second", wait_s
             )
 
     def _handle(self, method: Method, call: Call) -> Awaitable[bytes]:

@@ -20,7 +20,7 @@ def check_forwardable(metadata: Iterable[tuple[str, str | bytes]]) -> None:
         is_ascii = value.isascii() and value.isprintable()
         if not (is_ascii and _KEY.fullmatch(key)) or key.endswith("-bin"):
             raise errors.invalid(
-                f"metadata {key[:64]!a} cannot be forwarded: it needs a lowercase key and a value"
+                f"metadata {key[:64]!r} cannot be forwarded: it needs a lowercase key and a value"
                 " in printable ASCII",
                 "metadata",
             )

@@ -19,6 +19,7 @@ from google.rpc import error_details_pb2, status_pb2  # type: ignore[import-unty
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.domains import shown_metadata, text_of
 from coord.core.kv.lease_commands import TTL_TOO_LARGE
+from coord.core.kv.transactions import TOO_MANY_OPS
 from coord.node.runtime import errors
 from coord.node.runtime.errors import DOMAIN, OWN_MESSAGE, CallError, Code, ServiceReason
 from coord.node.runtime.gc import drop_frames
@@ -116,6 +117,11 @@ def etcd_refusal(rejected: Rejected) -> CallError:
         error.code, error.message = _ETCD[rejected.reason]
     elif rejected == TTL_TOO_LARGE:
         error.code = Code.OUT_OF_RANGE
+    elif rejected == TOO_MANY_OPS:
+        error.metadata[OWN_MESSAGE] = (
+            f"the transaction has too many operations: at most {error.metadata['limit']} are "
+            "allowed in its conditions and in each branch, so split it"
+        )
     elif rejected.reason is Reason.TOO_LARGE and "etcdserver" not in error.message:
         # etcd clients compare the whole text, so the details go into the metadata.
         error.metadata[OWN_MESSAGE] = error.message

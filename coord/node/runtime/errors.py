@@ -223,7 +223,7 @@ def unknown_forwarder(node_id: str) -> CallError:
     return CallError(
         Code.UNAUTHENTICATED,
         ServiceReason.UNKNOWN_FORWARDER,
-        f"cannot verify that node {node_id[:64]!a} forwarded this call",
+        f"cannot verify that node {node_id[:64]!r} forwarded this call",
     )
 
 

@@ -306,7 +306,7 @@ def _host(member: Member) -> str:
 
 def _exceeded(usage: Usage, user: str) -> Rejected:
     used, limit = usage.used_bytes, usage.limit_bytes
-    share = f" and user {user!a} has no share of the reserve left" if user else ""
+    share = f" and user {user!r} has no share of the reserve left" if user else ""
     return Rejected(
         Reason.QUOTA_EXCEEDED,
         f"the cluster's state uses {used:,} of {limit:,} bytes of {usage.resource}{share}, so "

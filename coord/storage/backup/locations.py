@@ -26,7 +26,7 @@ def open_destination(location: Location) -> Destination:
     """Return the destination at a path or URL. The caller must close it. Raises BackupError."""
     text = os.fspath(location)
     if not text or "\0" in text:
-        raise BackupError(f"{text!a} is not a destination; give a directory or s3://BUCKET/PREFIX")
+        raise BackupError(f"{text!r} is not a destination; give a directory or s3://BUCKET/PREFIX")
     url = _URL.fullmatch(text)
     if url is None:
         return Directory(os.path.expanduser(text))
@@ -69,7 +69,7 @@ def split_file(location: Location) -> tuple[str, str]:
             raise BackupError(f"{text} names no file; 'coord backup list' shows the backups there")
         return f"{url[1]}://{folder}", name
     if not text or "\0" in text:
-        raise BackupError(f"{text!a} is not a file name")
+        raise BackupError(f"{text!r} is not a file name")
     path = Path(os.path.expanduser(text))
     return str(path.parent), path.name
 

@@ -109,7 +109,7 @@ class _Reader:
                 self._skip()
                 continue
             if (slot := field.containing_oneof or field) in given:
-                raise _wrong(where, f"cannot be combined with {given[slot]!a}")
+                raise _wrong(where, f"cannot be combined with {given[slot]!r}")
             given[slot] = where
             self._field(message, field, suffix, where, depth)
             if field.full_name == fields.CHUNK_DATA and not message.format:
@@ -124,7 +124,7 @@ class _Reader:
     def _unknown(self, name: str, path: str, descriptor: Any) -> None:
         if not self._ignore_unknown:
             hint = did_you_mean(name[:100], list(descriptor.fields_by_name))
-            raise invalid(f"unknown field {path!a} in {descriptor.name}{hint}", path)
+            raise invalid(f"unknown field {path!r} in {descriptor.name}{hint}", path)
         self._skip()
 
     def _field(self, message: Any, field: Any, suffix: str, path: str, depth: int) -> None:
@@ -291,7 +291,7 @@ def _not_json(problem: str) -> CoordError:
 
 
 def _wrong(path: str, problem: str) -> CoordError:
-    return invalid(f"{f'field {path!a}' if path else 'the body'} {problem}", path)
+    return invalid(f"{f'field {path!r}' if path else 'the body'} {problem}", path)
 
 
 def _too_large(message: str) -> CoordError:

@@ -40,7 +40,7 @@ async def _call(request: Request) -> Response:
         message = f"{path} is a streaming method, which needs gRPC; see /openapi.json"
         raise UnimplementedError(message, "UNIMPLEMENTED")
     hint = did_you_mean(path[:100], list(api_methods()))
-    raise HttpError(404, "UNIMPLEMENTED", f"unknown method {path[:100]!a}{hint}")
+    raise HttpError(404, "UNIMPLEMENTED", f"unknown method {path[:100]!r}{hint}")
 
 
 async def _openapi(request: Request) -> Response:

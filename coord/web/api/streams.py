@@ -59,7 +59,7 @@ def _stream(request: Request, source: Callable[[Client, str, Position], Events])
     if last == END:
         return Response(status_code=204)
     if (found := POSITION.fullmatch(last)) is None:
-        raise invalid(f"{last[:100]!a} is not the ID of an event of this stream", "Last-Event-ID")
+        raise invalid(f"{last[:100]!r} is not the ID of an event of this stream", "Last-Event-ID")
     position = (int(found[1]), int(found[2]))
 
     async def events() -> Events:

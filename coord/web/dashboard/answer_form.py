@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Any, Final
 
+from coord.common.escapes import json_text
 from coord.web.dashboard.visit import BadInput
 
 _MAX_FIELDS: Final = 50
@@ -61,8 +62,13 @@ def fields_of(schema_text: str, whole: str = "Answer") -> list[Field]:
 
 
 def is_untouched(fields: Sequence[Field], entered: Callable[[str], str]) -> bool:
-    """Return whether every control still has its initial value."""
-    return all(_unix(entered(one.name)) == _unix(one.initial) for one in fields)
+    """Return whether every control is empty, or still has its initial value."""
+    return all(_unix(entered(one.name)) in ("", _unix(one.initial)) for one in fields)
+
+
+def is_complete(fields: Sequence[Field], entered: Callable[[str], str]) -> bool:
+    """Return whether every control that needs a value has one."""
+    return all(entered(one.name).strip() for one in fields if one.required and not one.nullable)
 
 
 def answer_of(fields: Sequence[Field], entered: Callable[[str], str]) -> bytes:
@@ -115,7 +121,7 @@ def _field(
     elif kind in ("line", "text"):
         initial = str(default)
     else:
-        initial = json.dumps(default)
+        initial = json_text(default)
     if kind == "line" and "\n" in initial:
         kind = "text"
     hints = [str(schema.get("description", "")), _bounds(schema), "As JSON." * (kind == "json")]
@@ -127,7 +133,7 @@ def _control(schema: Mapping[str, Any]) -> tuple[str, tuple[tuple[str, str], ...
     kind = schema.get("type")
     options = [schema["const"]] if "const" in schema else schema.get("enum")
     if isinstance(options, list) and 0 < len(options) <= _MAX_CHOICES:
-        texts = [(json.dumps(one), one) for one in options]
+        texts = [(json_text(one), one) for one in options]
         return "choice", tuple((text, one if isinstance(one, str) else text) for text, one in texts)
     if kind == "boolean":
         return "choice", (("true", "Yes"), ("false", "No"))

@@ -61,6 +61,12 @@ def routes(web: Web) -> Sequence[BaseRoute]:
     return found
 
 
+def no_such_page(request: Request) -> Response:
+    """Return the page that a browser gets for an address that shows nothing."""
+    message = "There is no page at this address. Check it, or choose a page from the menu."
+    return _error_page(Visit(request), 404, message)
+
+
 class _Dashboard:
     def __init__(self, web: Web) -> None:
         self._web = web

@@ -384,7 +384,7 @@ class _Walk:
         why = why or await self._client.workflows.explain(run_id)
         reasons = {one.node: one for one in reversed(why.nodes)}
         nodes = {one.name: one for one in (*workflow.nodes, *workflow.handlers)}
-        text = why.summary.removeprefix(f"Workflow {run_id!a} ")
+        text = why.summary.removeprefix(f"Workflow {run_id!r} ")
         link = Link(
             f"Workflow {run_id}",
             f"It {text}",

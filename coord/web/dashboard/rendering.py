@@ -14,6 +14,7 @@ from markupsafe import Markup
 from starlette.responses import HTMLResponse, Response
 
 from coord.client import NotFoundError
+from coord.client.diagnosis.load import cpu_text
 from coord.common.advice import has_command
 from coord.common.escapes import escape_text
 from coord.common.pointers import TOO_LARGE_TO_SHOW
@@ -84,6 +85,7 @@ def _environment() -> jinja2.Environment:
     environment.filters.update({name: getattr(formats, name) for name in _FILTERS.split()})
     environment.filters["with_diffs"] = with_diffs
     environment.filters["brief"] = brief
+    environment.filters["cpu_text"] = cpu_text
     environment.tests["advice"] = has_command
     return environment
 

@@ -54,6 +54,14 @@ def invoke(*arguments: str, env: dict[str, str] | None = None) -> Result:
     return CliRunner().invoke(cli.app, list(arguments), env=env)
 
 
+@pytest.mark.parametrize("option", ["--namespace", "--endpoints"])
+def test_an_empty_target_is_refused(option: str, served: list[Any]) -> None:
+    for line in (["run", "handlers_for_cli"], ["exec", "--queues", "q"]):
+        result = invoke(*line, option, "", *(["--", "true"] if "exec" in line else []))
+        assert (result.exit_code, served) == (2, [])
+        assert f"{option} must not be empty" in result.output
+
+
 def test_keep_releases_fails_and_names_its_replacement() -> None:
     result = invoke("run", "app.py", "--keep-releases")
     assert result.exit_code == 2

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import io
 import json
 import os
@@ -191,3 +192,11 @@ def test_a_huge_file_is_not_read_to_its_end(file: Callable[..., Path]) -> None:
 def test_toml_has_limits(text: str, cause: str, file: Callable[..., Path]) -> None:
     with pytest.raises(ConfigError, match=cause):
         load_config({}, file(text.encode()))
+
+
+def test_a_compressed_file_is_named_as_such() -> None:
+    data = gzip.compress(b"{}\n")
+    with pytest.raises(textfiles.TextFileError, match=r"compressed gzip file.*`gzip -dc`"):
+        list(textfiles.read_lines(io.BytesIO(data)))
+    with pytest.raises(textfiles.TextFileError, match="compressed gzip file"):
+        textfiles.decode(data, "f")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from coord.core.base.bounds import invalid, out_of_range
+from coord.core.base.quoting import stored_text
 from coord.core.base.refusal import Reason, Rejected, refuse, share_exceeded, stale_token
 from coord.core.base.sentences import duration_text
 from coord.core.domains import REGISTRY, text_of
@@ -103,3 +104,16 @@ def test_a_released_bounds_message_is_reworded_only_for_readers() -> None:
     assert text_of(invalid("signal_id", stored)) == shown
     quoted = f"unknown node {stored!a}"
     assert text_of(invalid("name", quoted)) == quoted
+
+
+def test_stored_names_have_their_letters_from_level_15_on() -> None:
+    name = "Zoë 潮 😀 \\xeb \n\x85\xa0\u200b\u202e\u2066\ud800"
+    assert stored_text(14, ascii(name)) == ascii(name)
+    assert stored_text(15, ascii(name)) == repr(name)
+    assert text_of(invalid("name", f"{name!a} is taken")) == f"{name!r} is taken"
+
+
+def test_names_are_escaped_in_the_refusals_of_level_1() -> None:
+    for rejected in (queue_not_found("ë"), being_redriven("ë"), stale_token(("lock", "ë"), 3, 0)):
+        assert "'ë'" in text_of(rejected)
+        assert "'\\xeb'" in before_level_2(rejected, REGISTRY.wording).message

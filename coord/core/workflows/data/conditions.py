@@ -123,7 +123,7 @@ def condition_holds(tables: FlowTables, workflow: Workflow, condition: Condition
 
 def map_facts(node: FlowNode) -> Facts:
     """Return the facts that every map has."""
-    return (("done", node.done), ("failed", node.failed), ("total", node.total))
+    return (("done", node.done), ("failed", node.failed - node.cancelled), ("total", node.total))
 
 
 _SUCCEEDED: Final = frozenset(
@@ -273,7 +273,7 @@ def _lacking_items(tables: FlowTables, workflow: Workflow, of_map: int, name: st
 
 def _in_words(doubt: Doubt) -> str:
     if doubt.found is not None:
-        found, wanted = [ascii(one)[:_MAX_SHOWN] for one in (doubt.found, doubt.comparison.value)]
+        found, wanted = [repr(one)[:_MAX_SHOWN] for one in (doubt.found, doubt.comparison.value)]
         return (
             f"its condition compares the fact {doubt.fact} with {wanted}, but the fact is {found}, "
             "which has a different type"

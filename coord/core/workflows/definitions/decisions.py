@@ -55,8 +55,8 @@ def check_added_approvals(
         return None
     return invalid(
         "commit.children",
-        f"{graph.nodes[graph.successors[adder][0][0]].name!r} cannot see the decision of the added"
-        f" approval {unused!r}, so it would also run after a rejection. Declare the approval in the"
+        f"{graph.nodes[graph.successors[adder][0][0]].name!a} cannot see the decision of the added"
+        f" approval {unused!a}, so it would also run after a rejection. Declare the approval in the"
         " workflow, or ask in the task with `ctx.approve`",
     )
 

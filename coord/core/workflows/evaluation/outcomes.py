@@ -9,7 +9,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.legacy_messages import lost_input
-from coord.core.base.levels import READERS_FAIL_LEVEL
+from coord.core.base.levels import CANCELLED_ITEMS_LEVEL, READERS_FAIL_LEVEL
 from coord.core.journal.state import EntryState
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import OnExhausted
@@ -209,6 +209,8 @@ def count_unit(
             note(ctx, tables, workflow, EventKind.ITEM_FAILED, place, by.actor, by.token, failed)
             if not over.finish_all:
                 _fail_if_too_many(tables, workflow, place, node)
+        elif ctx.level >= CANCELLED_ITEMS_LEVEL:
+            node.cancelled += size
     settle_map(ctx, tables, workflow, place, node)
 
 

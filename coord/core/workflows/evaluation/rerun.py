@@ -167,7 +167,7 @@ def _reset(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -> 
             node.iteration, node.tail = node.iteration - 1, node.tail_before
     else:
         node.state, node.tasks, node.total, node.iteration = NodeState.BLOCKED, None, 0, 0
-        node.next = node.done = node.failed = 0
+        node.next = node.done = node.failed = node.cancelled = 0
     set_results(ctx, tables, workflow, node, None)
     node.is_list = False
     if node.state is NodeState.BLOCKED or node.tasks is not None:
@@ -243,7 +243,7 @@ def _recount_map(tables: FlowTables, workflow: Workflow, place: int, node: FlowN
     over = tables.graph(workflow).nodes[place].map
     assert over is not None
     batch = over.batch or 1
-    node.task = node.done = node.failed = node.grown = 0
+    node.task = node.done = node.failed = node.cancelled = node.grown = 0
     node.redo = len(node.tasks)
     for unit in range(len(node.tasks)):
         if (place, unit) in workflow.groups:

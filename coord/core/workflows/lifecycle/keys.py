@@ -203,12 +203,12 @@ def turn_text(tables: FlowTables, workflow: Workflow) -> str:
     """Return why a workflow waits for its key, or that it blocks the key; otherwise nothing."""
     if workflow.turn is None or not (key_holder(tables, workflow) or blocks_key(workflow)):
         return ""
-    key, line = f"concurrency key {workflow.turn.key!a}", line_of(tables, workflow)
+    key, line = f"concurrency key {workflow.turn.key!r}", line_of(tables, workflow)
     if blocks_key(workflow):
         return f"it blocks {key}, with {len(line.waiting)} waiting: {_remedy(workflow)}"
     holder, ahead = tables.workflows[line.oldest_holder()], line.waiting.rank(workflow.serial)
     state = holder.state.name.lower().replace("_", " ")
-    text = f"{key} is held by workflow {holder.name[1]!a} ({state})"
+    text = f"{key} is held by workflow {holder.name[1]!r} ({state})"
     text += f", and {ahead} more {'is' if ahead == 1 else 'are'} ahead" if ahead else ""
     return f"{text}: {_remedy(holder)}" if blocks_key(holder) else text
 

@@ -518,6 +518,7 @@ def _put_node(
     node.state, node.why, node.facts = old.state, old.why, old.facts
     node.iteration, node.decisions = old.iteration, old.decisions
     node.total, node.next, node.done, node.failed = old.total, old.next, old.done, old.failed
+    node.cancelled = old.cancelled
     if old.tasks is not None:
         node.tasks = [0] * len(old.tasks)
     if one.results or one.is_list or old.state is NodeState.DONE:

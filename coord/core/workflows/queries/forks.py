@@ -20,10 +20,10 @@ def warning_of_fork(state: State, serial: int) -> str:
         return ""
     for event in map(tables.events.__getitem__, fork.log[:_FIRST_EVENTS]):
         if event.kind == EventKind.BOARD_COPIED:
-            example = f", such as those to key {event.detail!a}" if event.detail else ""
+            example = f", such as those to key {event.detail!r}" if event.detail else ""
             return (
-                f"the board of fork {fork.name[1]!a} is a copy of the current board of"
-                f" {fork.forked_from!a}, and may hold later writes: those of the nodes that run"
+                f"the board of fork {fork.name[1]!r} is a copy of the current board of"
+                f" {fork.forked_from!r}, and may hold later writes: those of the nodes that run"
                 f" again could not be undone{example}. Check it with"
                 f" {cited('coord board show', ('--workflow', Quoted(fork.name[1])))}"
             )

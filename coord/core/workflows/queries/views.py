@@ -236,7 +236,7 @@ def node_info(state: State, workflow: Workflow, place: int) -> NodeInfo:
         node_reason(state, tables, workflow, place),
         node.total,
         node.done,
-        node.failed,
+        node.failed - node.cancelled,
         node.live,
         "" if child is None else child.name[1],
         node.iteration,
@@ -248,7 +248,7 @@ class NodeShape(NamedTuple):
     (0: all). `kind`: task, map, loop, approve, wait or workflow. `added_by`: the node whose task
     has added it; empty for those of the definition. `asks`: dead tasks that somebody has to decide
     about. `decisions`, `quorum`, `question`: who has decided about an approval, how many must
-    approve, and what they are asked."""
+    approve, and what they are asked. `cancelled`: the items that a map has cancelled."""
 
     after: tuple[Edge, ...]
     join: int
@@ -258,6 +258,7 @@ class NodeShape(NamedTuple):
     decisions: tuple[tuple[str, bool], ...]
     quorum: int
     question: str
+    cancelled: int = 0
 
 
 def node_shape(state: State, workflow_id: str, name: str, namespace: str) -> NodeShape:
@@ -273,7 +274,8 @@ def node_shape(state: State, workflow_id: str, name: str, namespace: str) -> Nod
     if isinstance(spec.does, Approval):
         quorum, question = spec.does.quorum or 1, spec.does.question
     asked = (node.decisions, quorum, question)
-    return NodeShape(spec.after, spec.join, _kind_name(spec), added_by, node.asks, *asked)
+    kind = _kind_name(spec)
+    return NodeShape(spec.after, spec.join, kind, added_by, node.asks, *asked, node.cancelled)
 
 
 def request_id_of(state: State, workflow_id: str, name: str, namespace: str) -> int:

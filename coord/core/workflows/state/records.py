@@ -346,6 +346,7 @@ class FlowNode:
     was not empty."""
     request_id: int = 0  # of an approval: the revision at which it last opened
     is_repeated: bool = False  # of an approval: it has opened more than once
+    cancelled: int = 0  # of a map: the part of `failed` that ended after its `goal` was decided
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
 

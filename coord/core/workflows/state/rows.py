@@ -335,6 +335,7 @@ def _node_row(n: FlowNode) -> Row:
         n.lost_data,
         n.request_id,
         n.is_repeated,
+        n.cancelled,
     )
 
 

@@ -196,7 +196,7 @@ def _work_in(m: pb.NodeSpec) -> Work:
         return Child(
             m.workflow.digest, m.workflow.abandon, tuple(sorted(m.workflow.limits.items()))
         )
-    raise DecodeError(f"node {m.name!a} has no action: set task, approve, wait or workflow")
+    raise DecodeError(f"node {m.name!r} has no action: set task, approve, wait or workflow")
 
 
 def _condition_in(m: pb.Condition, depth: int) -> Condition:
@@ -229,7 +229,7 @@ def facts_in(m: Mapping[str, pb.FactValue]) -> Facts:
     for name in sorted(m):
         value = value_in(m[name])
         if value is None:
-            raise DecodeError(f"fact {name!a} has no value")
+            raise DecodeError(f"fact {name!r} has no value")
         facts.append((name, value))
     return tuple(facts)
 

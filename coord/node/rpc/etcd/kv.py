@@ -155,7 +155,7 @@ def identity_in(call: Call) -> RequestId | None:
     for key in (_SESSION_KEY, _SEQUENCE_KEY, _ACKED_KEY):
         text = metadata.get(key, "0")
         if not isinstance(text, str) or not text.isascii() or not text.isdigit():
-            raise errors.invalid(f"metadata {key} is {text!a}; it must be a decimal number", key)
+            raise errors.invalid(f"metadata {key} is {text!r}; it must be a decimal number", key)
         numbers.append(int(text[:21]))
     request_id = identity(*numbers)
     refused = validate_request_id(request_id)

@@ -236,7 +236,7 @@ def _why_not_live(state: State, namespace: str, request: pb.ReadBlobRequest) -> 
         return owner
     is_replaced = request.workflow_id and request.create_revision not in (0, owner)
     return (
-        blob_not_found(request.name, f"workflow {request.workflow_id!a}") if is_replaced else None
+        blob_not_found(request.name, f"workflow {request.workflow_id!r}") if is_replaced else None
     )
 
 

@@ -246,7 +246,7 @@ class ClusterService(Part):
         replicator, leadership = self._backend.replicator, self._backend.leadership
         if target and target not in leadership.members:
             raise errors.invalid(
-                f"target is {target!a}; it must be one of {', '.join(sorted(leadership.members))}",
+                f"target is {target!r}; it must be one of {', '.join(sorted(leadership.members))}",
                 "target",
             )
         if target == self._backend.node_id:

@@ -156,12 +156,12 @@ def _name(value: str) -> str:
     try:
         return checked_name(value)
     except ValueError:
-        raise errors.invalid(f"id is {value[:80]!a}; it must be {NAME_RULE}", "id") from None
+        raise errors.invalid(f"id is {value[:80]!r}; it must be {NAME_RULE}", "id") from None
 
 
 def _address(field: str, value: str) -> str:
     try:
         return checked_address(value)
     except ValueError:
-        text = f"{field} is {value[:80]!a}; it must be {ADDRESS_RULE}"
+        text = f"{field} is {value[:80]!r}; it must be {ADDRESS_RULE}"
         raise errors.invalid(text, field) from None

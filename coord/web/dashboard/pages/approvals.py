@@ -16,7 +16,7 @@ from coord.client import (
     Workflow,
     WorkflowNode,
 )
-from coord.web.dashboard.answer_form import answer_of, fields_of, is_untouched
+from coord.web.dashboard.answer_form import answer_of, fields_of, is_complete, is_untouched
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.rendering import download
 from coord.web.dashboard.section import Section
@@ -105,7 +105,8 @@ async def decide(visit: Visit) -> Done:
         raise BadInput("The decision must be approve or reject.")
     pending, approve = await _as_seen(visit), decision == "approve"
     fields = fields_of(pending.answer_schema)
-    has_answer = approve or not is_untouched(fields, visit.text)
+    is_begun = not is_untouched(fields, visit.text)
+    has_answer = approve or (is_begun and is_complete(fields, visit.text))
     state = await visit.client.workflows.decide(
         pending.workflow_id,
         pending.node,
@@ -117,6 +118,8 @@ async def decide(visit: Visit) -> Done:
     message = f"{'Approved' if approve else 'Rejected'} {pending.node} of {pending.workflow_id}."
     if state is NodeState.OPEN:
         message += " It needs more approvals."
+    elif is_begun and not has_answer:
+        message += " The answer was incomplete, so it was not recorded."
     return Done(message, goto=visit.url("approvals"))
 
 

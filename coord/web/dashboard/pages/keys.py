@@ -5,6 +5,7 @@ These pages are not live, because a revert is valid only for the version that th
 from __future__ import annotations
 
 import asyncio
+import unicodedata
 from typing import Final
 
 from coord.client import Compare, Delete, KeyValue, KeyVersion, NotFoundError, Put
@@ -29,7 +30,7 @@ _VERSIONS: Final = 15
 async def keys(visit: Visit) -> dict[str, object]:
     prefix = visit.text("prefix") or namespace_prefix(visit.client._core)
     contains = visit.text("contains")
-    searched = await optional(_search(visit, prefix.encode(), contains.encode()))
+    searched = await optional(_search(visit, prefix.encode(), contains))
     found, resume = searched or ([], b"")
     query = {"prefix": prefix, "contains": contains}
     values = await _values(visit, found)
@@ -105,20 +106,25 @@ async def _version(
     return found[0], found[1] if len(found) > 1 else None
 
 
-async def _search(visit: Visit, prefix: bytes, contains: bytes) -> tuple[list[KeyValue], bytes]:
+async def _search(visit: Visit, prefix: bytes, contains: str) -> tuple[list[KeyValue], bytes]:
     """Return matching keys without their values, and the key at which to continue, if any."""
     start, end = max(_bytes_in(visit, "start"), prefix, b"\0"), prefix_end(prefix)
     found: list[KeyValue] = []
-    limit, wanted = _SCANNED_AT_ONCE if contains else _LISTED + 1, contains.lower()
+    limit, wanted = _SCANNED_AT_ONCE if contains else _LISTED + 1, _folded(contains)
     for _ in range(_MAX_SCANNED // _SCANNED_AT_ONCE):
         page = await visit.client.kv.range(start, end, limit=limit, keys_only=True)
-        found += [one for one in page.kvs if wanted in one.key.lower()]
+        found += [one for one in page.kvs if wanted in _folded(one.key.decode(errors="replace"))]
         if len(found) > _LISTED:
             return found[:_LISTED], found[_LISTED].key
         if not page.more:
             return found, b""
         start = page.kvs[-1].key + b"\0"
     return found, start
+
+
+def _folded(text: str) -> str:
+    """Return text without differences of case, or of how an accent is encoded."""
+    return unicodedata.normalize("NFC", text.casefold())
 
 
 async def _values(visit: Visit, found: list[KeyValue]) -> dict[bytes, bytes]:

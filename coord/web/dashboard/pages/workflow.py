@@ -11,6 +11,7 @@ from starlette.responses import Response
 
 from coord.client import NodeState, NotFoundError, Workflow, WorkflowEvent, WorkflowNode
 from coord.client.diagnosis.releases import workflow_retry_notice
+from coord.client.workflows.shown import items_text, shown_state
 from coord.web.dashboard import explain, formats, graph, timeline
 from coord.web.dashboard.links import Link
 from coord.web.dashboard.pages.boards import entries as board_entries
@@ -96,6 +97,7 @@ async def workflow_page(visit: Visit) -> dict[str, object]:
         "node_options": [(node.name, node.name) for node in drawn],
         "layout": graph.layout_of(drawn),
         "box_size": (graph.BOX_WIDTH, graph.BOX_HEIGHT),
+        "items_text": items_text,
         "selected": selected and _box(selected, idle),
         "chain": chain,
         "signal": explain.signal_remedy("workflow", workflow.workflow_id),
@@ -161,7 +163,7 @@ def _unfolded(nodes: Sequence[WorkflowNode], selected: WorkflowNode | None) -> l
 
 def _box(node: WorkflowNode, idle: set[str], collapsed: int = 0) -> _Box:
     state = {NodeState.OPEN: "running", NodeState.BLOCKED: "pending"}.get(
-        node.state, f"{node.state}"
+        node.state, f"{shown_state(node)}"
     )
     if state == "running" and (node.asks or node.name in idle or node.kind in {"approve", "wait"}):
         state = "dead" if node.asks else "waiting"

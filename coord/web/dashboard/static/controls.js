@@ -144,7 +144,21 @@
   document.addEventListener("click", (event) => {
     if (event.detail > 1 && event.target.closest("form[data-action] button")) event.preventDefault();
   });
-  document.addEventListener("input", ({ target }) => target.form?.setAttribute("data-edited", ""));
+  function isChanged(control) {
+    if (control.matches("select")) {
+      const initial = [...control.options].findIndex((option) => option.defaultSelected);
+      return control.selectedIndex !== Math.max(0, initial);
+    }
+    if (control.matches("[type=checkbox], [type=radio]")) return control.checked !== control.defaultChecked;
+    return control.value !== control.defaultValue || control.validity.badInput;
+  }
+
+  // Live updates wait while a form differs from what the server sent, or shows an error.
+  document.addEventListener("input", ({ target: { form } }) => {
+    if (!form) return;
+    const isEdited = [...form.querySelectorAll("input, textarea, select")].some(isChanged);
+    form.toggleAttribute("data-edited", isEdited || form.querySelector(".form-error") !== null);
+  });
   document.addEventListener("reset", ({ target }) => target.removeAttribute("data-edited"));
   document.addEventListener("formdata", ({ target, formData }) => {
     if (!target.matches(".filters")) return;

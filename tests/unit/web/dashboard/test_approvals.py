@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -11,6 +12,7 @@ from coord.client import NodeState
 from coord.web.dashboard.answer_form import answer_of, fields_of
 from coord.web.dashboard.visit import BadInput
 from tests.support.dashboard import dashboard
+from tests.support.pages import Shell
 from tests.support.showcase import RefundDecision
 
 
@@ -50,6 +52,29 @@ async def test_a_user_decides_what_waits_for_them() -> None:
         facts = (await client.workflows.get("w2")).node("review").facts
         assert facts == {"approved": False, "decided_by": "dana"}
         assert "Nothing is waiting for you" in (await d.get("approvals")).text
+
+
+async def test_a_rejection_needs_no_answer_and_is_not_shown_as_done() -> None:
+    async with dashboard() as d:
+        client, shell = d.cluster.client, Shell(d.cluster.client.endpoints)
+        for workflow_id in ("w1", "w2"):
+            await ask(client, workflow_id, answer_schema=RefundDecision.model_json_schema())
+        page = await d.get("approval", workflow="w1", node="review")
+        done = await d.press(page, "Reject", decision="reject", field3="only a note")
+        assert "was incomplete, so it was not recorded" in done["message"]
+        await shell.run("coord workflow decide w2 review --reject")
+
+        page = await d.get("workflow", id="w1", tab="nodes")
+        assert page.texts("tbody .badge") == ["done", "rejected"]
+        assert page.texts(".bad title") == ["review: rejected"]
+        for command, shown in (
+            ("graph w2", r"✗ +review +rejected"),
+            ("graph w2 --format mermaid", "class n1 rejected"),
+            ("graph w2 --format dot", r'rejected", fillcolor="#ef9a9a'),
+            ("get w2", "review +rejected"),
+            ("get w2 -o json", '"state": "done",\\s+"kind": "approve"'),
+        ):
+            assert re.search(shown, await shell.run(f"coord workflow {command}")), command
 
 
 async def test_a_quorum_counts_names_and_dead_tasks_are_retried_or_skipped() -> None:

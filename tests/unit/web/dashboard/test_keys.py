@@ -33,6 +33,14 @@ async def test_a_search_continues_where_it_stopped(monkeypatch) -> None:
         await d.get("keys", start="zz", status=400)
 
 
+async def test_a_search_ignores_case_in_every_script() -> None:
+    async with dashboard() as d:
+        for name in ("ZOË", "Straße", "zoe", b"\xff"):
+            await d.cluster.client.kv.put(name, "value")
+        for wanted, name in (("zoë", "ZOË"), ("zoe\u0308", "ZOË"), ("STRASSE", "Straße")):
+            assert (await d.get("keys", contains=wanted)).texts("tbody a") == [name]
+
+
 async def test_a_revert_never_overwrites_an_unseen_change() -> None:
     async with dashboard() as d:
         kv, key = d.cluster.client.kv, b"line\nbreak \xff"

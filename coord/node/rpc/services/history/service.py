@@ -237,7 +237,7 @@ class HistoryService:
             why += ", which 'coord history status' lists"
         run_id = request.task_id or request.workflow_id
         reason = Reason.TASK_NOT_FOUND if request.task_id else Reason.WORKFLOW_NOT_FOUND
-        message = f"{kind} {run_id!a} is not in the history: {why}"
+        message = f"{kind} {run_id!r} is not in the history: {why}"
         return refusal(
             Rejected(reason, message, (("task_id" if request.task_id else kind, run_id),))
         )

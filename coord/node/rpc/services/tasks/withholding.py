@@ -123,8 +123,8 @@ def _foreign_reason(state: State, task: Task, dialect: str, readable: int) -> st
         is_foreign = bool(dialect) and _is_begun(state, task)
     if not is_foreign:
         return ""
-    writer = f"has journal_dialect {written!a}" if written else "has no journal_dialect"
-    reader = f"has {dialect!a}" if dialect else "has none"
+    writer = f"has journal_dialect {written!r}" if written else "has no journal_dialect"
+    reader = f"has {dialect!r}" if dialect else "has none"
     python = "" if written and dialect else " (Python workers have none)"
     return f"{FOREIGN}the worker that wrote it {writer}, and this one {reader}{python}"
 

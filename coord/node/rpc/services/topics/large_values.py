@@ -38,4 +38,4 @@ def message_blob(state: State, namespace: str, request: ReadBlobRequest) -> Reje
         digest, size = parse(message.value)
         if digest == request.name:
             return BlobInfo(digest, size, message.content, message.wall_ms, "", "", "message")
-    return blob_not_found(request.name, f"message {offset} of topic {request.topic!a}")
+    return blob_not_found(request.name, f"message {offset} of topic {request.topic!r}")

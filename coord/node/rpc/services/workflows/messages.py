@@ -106,6 +106,7 @@ def node_message(info: NodeInfo, shape: NodeShape) -> pb.WorkflowNode:
         decisions=dict(shape.decisions),
         quorum=shape.quorum,
         question=shape.question,
+        cancelled=shape.cancelled,
     )
     for edge in shape.after:
         on: Any = int(edge.on)
