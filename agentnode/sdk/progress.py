@@ -43,5 +43,6 @@ def steps_of(workflow: Workflow) -> tuple[int, int]:
     done = total = 0
     for node in workflow.nodes:
         total += node.total or 1
-        done += node.done + node.failed if node.total else node.state not in _UNFINISHED
+        ended = node.done + node.failed + node.cancelled
+        done += ended if node.total else node.state not in _UNFINISHED
     return done, total

@@ -42,7 +42,7 @@ def releases_when_suspended(original, ctx, tables, serial):
 
 
 def refuses_at_random(original, ctx, tables, at, outcome):
-    return original(ctx, tables, at, outcomes.deadlocked(["none"]))
+    return original(ctx, tables, at, outcomes.deadlocked(ctx.level, ["none"]))
 
 
 # For each violation: a function of the core, and its replacement, which gets the original.

@@ -214,7 +214,7 @@ def test_only_a_new_cluster_starts_with_the_history_enabled(commands: list, enab
         (Argument._fields, "kind name of value in_list field"),
         (Part._fields, "name value field in_list"),
         (EventInfo._fields, "number revision unix_ms kind node actor token detail"),
-        (NodeShape._fields, "after join kind added_by asks decisions quorum question"),
+        (NodeShape._fields, "after join kind added_by asks decisions quorum question cancelled"),
         (
             NodeInfo._fields,
             "name state task_ids attempts facts error total done failed live workflow_id iteration",
