@@ -103,7 +103,7 @@ async def _check(
 
 
 def _taken(kind: str, name: str) -> FailedPreconditionError:
-    delete = cited("coord kv del" if kind == "key" else "coord blob delete", name)
+    delete = cited("coord kv del", name) if kind == "key" else cited("coord blob delete", name)
     message = (
         f"nothing was moved, because the {kind} {name!r} exists. To replace it, delete it with "
         f"{delete} and repeat the move. To keep it, leave its counterpart out of the selection"

@@ -4,14 +4,18 @@ The text is made from the reason and its values where a refusal is shown, and is
 the levels below REASONS_LEVEL store it: read `coord.core.legacy` before you reword an old refusal.
 
 The messages of bounds checks are part of the replies that every build must reproduce from a log.
-To reword one that was released, add it to `_ENDINGS`."""
+To reword one that was released, add it to `_ENDINGS`.
+
+A text that is only shown quotes a name with `repr`, which keeps letters and escapes what is
+invisible. But `repr` follows the Unicode version of the node's Python. So a text that every node
+must reproduce quotes with `ascii`, and `with_letters` restores its letters."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from coord.core.base.quoting import with_letters
+from coord.core.base.levels import READABLE_NAMES_LEVEL
 from coord.core.base.refusal import Metadata, Reason, Rejected
 
 Values = Mapping[str, str]
@@ -207,6 +211,39 @@ def _shown_message(rejected: Rejected) -> str:
         if rejected.message.endswith(ending):
             return rejected.message.removesuffix(ending) + shown
     return rejected.message
+
+
+_ESCAPE_DIGITS: Final = {"x": 2, "u": 4, "U": 8}
+# Controls, marks of the writing direction, invisible characters and spaces, surrogates and private
+# use, as inclusive ranges. Stored texts depend on them, so they must not change.
+_KEPT_ESCAPED: Final = (
+    *((0, 0xA0), (0xAD, 0xAD), (0x61C, 0x61C), (0x1680, 0x1680), (0x180E, 0x180E)),
+    *((0x2000, 0x200F), (0x2028, 0x202F), (0x205F, 0x206F), (0x3000, 0x3000), (0xD800, 0xF8FF)),
+    *((0xFEFF, 0xFEFF), (0xFFF0, 0xFFFF), (0xE0000, 0xFFFFFFFF)),
+)
+
+
+def with_letters(text: str) -> str:
+    """Return a text whose names were quoted with `ascii`, with their visible characters restored.
+    It must contain no unquoted text of a user, whose backslashes could look like escapes."""
+    parts = [part.split("\\") for part in text.split(r"\\")]  # that is an escaped backslash
+    return r"\\".join([first + "".join(map(_restored, rest)) for first, *rest in parts])
+
+
+def _restored(rest: str) -> str:
+    """Return a backslash and the text after it, with a visible character instead of its escape."""
+    length = _ESCAPE_DIGITS.get(rest[:1], 0)
+    digits = rest[1 : 1 + length]
+    is_code = 0 < length == len(digits) and set(digits) <= set("0123456789abcdef")
+    code = int(digits, 16) if is_code else 0
+    if any(low <= code <= high for low, high in _KEPT_ESCAPED):
+        return "\\" + rest
+    return chr(code) + rest[1 + length :]
+
+
+def stored_text(level: int, text: str) -> str:
+    """Return a text for `with_letters` in the form that the state stores at a feature level."""
+    return with_letters(text) if level >= READABLE_NAMES_LEVEL else text
 
 
 def duration_text(ms: int) -> str:

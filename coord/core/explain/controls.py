@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from coord.common.advice import cited
-from coord.core.base.quoting import with_letters
 from coord.core.base.refusal import Reason
-from coord.core.base.sentences import counted, duration_text, time_left_text
+from coord.core.base.sentences import counted, duration_text, time_left_text, with_letters
 from coord.core.explain.relatives import Relatives
 from coord.core.state import State
 from coord.core.tasks.controls import SCHEDULE

@@ -16,8 +16,8 @@ from coord.core.base.context import Context
 from coord.core.base.levels import ADOPT_ON_MOVE_LEVEL
 from coord.core.base.lines import Line
 from coord.core.base.names import Name
-from coord.core.base.quoting import stored_text
 from coord.core.base.refusal import Rejected
+from coord.core.base.sentences import stored_text
 from coord.core.mailboxes.instances import (
     adopt,
     agent_of,

@@ -8,7 +8,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
-from coord.core.base.quoting import stored_text
+from coord.core.base.sentences import stored_text
 from coord.core.locks.blocks import EXPIRED, NOT_BEGUN, BlockId, Stage
 from coord.core.locks.of_runs import end_block, is_held_back, set_aside, set_waits
 from coord.core.run_locks.state import RunLockTables

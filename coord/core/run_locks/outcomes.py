@@ -8,7 +8,7 @@ import json
 from collections.abc import Sequence
 from typing import Final
 
-from coord.core.base.quoting import stored_text
+from coord.core.base.sentences import stored_text
 from coord.core.locks.blocks import Block
 from coord.core.locks.state import LockTables, shares_of
 

@@ -9,8 +9,8 @@ from coord.core.base.access import Thing, Verb
 from coord.core.base.authors import Author, current_rights
 from coord.core.base.context import Caller, Context
 from coord.core.base.levels import ISOLATION_LEVEL
-from coord.core.base.quoting import stored_text
 from coord.core.base.refusal import Rejected, denied
+from coord.core.base.sentences import stored_text
 from coord.core.schedules.errors import author_is_gone, may_not_cancel
 from coord.core.schedules.records import Run, Schedule, Target, task_of
 from coord.core.schedules.state import STARTED, ScheduleTables

@@ -5,9 +5,8 @@ from __future__ import annotations
 import pytest
 
 from coord.core.base.bounds import invalid, out_of_range
-from coord.core.base.quoting import stored_text
 from coord.core.base.refusal import Reason, Rejected, refuse, share_exceeded, stale_token
-from coord.core.base.sentences import duration_text
+from coord.core.base.sentences import duration_text, stored_text
 from coord.core.domains import REGISTRY, text_of
 from coord.core.legacy import before_level_2
 from coord.core.tasks.errors import being_redriven, queue_not_found, task_not_found
