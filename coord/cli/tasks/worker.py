@@ -184,7 +184,7 @@ def load_text(load: WorkerLoad) -> str:
     parts.append(f"event-loop lag {load.loop_lag_ms} ms")
     if load.slots:
         parts.append(counted(load.slots, "automatic slot"))
-    return f"Load: {'; '.join(parts)}."
+    return f"Load: {', '.join(parts)}."
 
 
 def resources_text(resources: Mapping[str, ResourceInfo]) -> str:
