@@ -93,7 +93,8 @@ class BulkSubmit:
             why = str(error) or f"it is longer than {LONGEST_LINE >> 20} MiB"
             raise self._ended(f"line {reader.number}: {why}", USAGE) from None
         except OSError as error:
-            raise self._ended(f"cannot read the tasks: {os_reason(error)}", USAGE) from error
+            why = os_reason(error, with_file=False)  # a descriptor has no name
+            raise self._ended(f"cannot read the tasks: {why}", USAGE) from error
         except CoordError as error:
             told = explain(error)
             why = f"{_numbers(self._under_way)}: {str(told).removeprefix('tasks[0]: ')}"
