@@ -11,7 +11,7 @@ from coord.cli.amounts import bound_ms
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import pairs
 from coord.cli.workflows.facts import search_argument
-from coord.client import TaskFilter, TaskState, WorkflowFilter, WorkflowState
+lazy from coord.client import TaskFilter, TaskState, WorkflowFilter, WorkflowState
 
 
 def _text(flag: str, metavar: str, summary: str) -> Any:

@@ -15,6 +15,7 @@ from coord.cli.tasks.session import as_session_id
 from coord.cli.tasks.views import blocker_json, blocker_lines
 from coord.common.terminal.text import counted, duration
 lazy from coord.client import Client, ResourceInfo, SessionInfo, Stale, WorkerInfo, WorkerLoad
+lazy from coord.client.diagnosis.load import cpu_text
 
 MAX_SHOWN = 5
 OF_SESSION = ("locks_held", "ttl_ms", "remaining_ms", "opened_unix_ms")
@@ -177,8 +178,7 @@ def worker_row(session: SessionInfo | None, worker: WorkerInfo) -> tuple[object,
 
 def load_text(load: WorkerLoad) -> str:
     """Return a worker's load as a sentence."""
-    cores = f" of {load.cpu_capacity_millicores / 1000:.2f}" if load.cpu_capacity_millicores else ""
-    parts = [f"CPU {load.cpu_millicores / 1000:.2f}{cores} cores"]
+    parts = [cpu_text(load)]
     if load.memory_capacity_bytes:
         parts.append(f"memory {load.memory_bytes >> 20} of {load.memory_capacity_bytes >> 20} MiB")
     parts.append(f"event-loop lag {load.loop_lag_ms} ms")

@@ -17,7 +17,7 @@ from coord.client import (
     WorkflowNode,
 )
 from coord.web.dashboard import subjects
-from coord.web.dashboard.answer_form import answer_of, fields_of, is_untouched
+from coord.web.dashboard.answer_form import answer_of, fields_of, is_complete, is_untouched
 from coord.web.dashboard.guard import Subject, require_seen, unchanged
 from coord.web.dashboard.reading import optional
 from coord.web.dashboard.rendering import download
@@ -108,7 +108,8 @@ async def decide(visit: Visit) -> Done:
     require_seen(visit, _subject(pending, workflow))  # the cluster checks the request's ID
     approve = decision == "approve"
     fields = fields_of(pending.answer_schema)
-    has_answer = approve or not is_untouched(fields, visit.text)
+    is_begun = not is_untouched(fields, visit.text)
+    has_answer = approve or (is_begun and is_complete(fields, visit.text))
     state = await visit.client.workflows.decide(
         pending.workflow_id,
         pending.node,
@@ -120,6 +121,8 @@ async def decide(visit: Visit) -> Done:
     message = f"{'Approved' if approve else 'Rejected'} {pending.node} of {pending.workflow_id}."
     if state is NodeState.OPEN:
         message += " It needs more approvals."
+    elif is_begun and not has_answer:
+        message += " The answer was incomplete, so it was not recorded."
     return Done(message, goto=visit.url("approvals"))
 
 
