@@ -173,7 +173,8 @@ export type JournalItem = Message<"coord.v1.JournalItem"> & {
 
   /**
    * WAITED ends the wait `key` with a finished child's signal, such as "$task:ID", which `outcome`
-   * names. Unlike Waits.Suspend, this can collect many children in one request.
+   * names. Unlike Waits.Suspend, this can collect many children in one request. It also takes the
+   * oldest unread signal whose name does not begin with "$". TIMED_OUT ends the sleep `key`.
    *
    * @generated from field: coord.v1.JournalState state = 3;
    */
