@@ -103,4 +103,4 @@ def _range(name: str, wanted: FactRange) -> Between:
     if kinds == {str}:
         return Between(str, low, high)
     why = "a range must have one or two bounds, either integers or strings"
-    raise errors.invalid(f"ranges[{name!a}]: {why}", "ranges")
+    raise errors.invalid(f"ranges[{name!r}]: {why}", "ranges")
