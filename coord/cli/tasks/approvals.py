@@ -18,7 +18,7 @@ from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, stalenes
 from coord.cli.tasks.views import moment
 from coord.cli.values import reason_option
 from coord.common.terminal.options import whole
-lazy from coord.client import Client, CoordError, TaskApproval
+lazy from coord.client import Client, CoordError, TaskApproval, TaskFilter
 
 _ROW: Final = (
     "task",
@@ -90,7 +90,7 @@ async def approvals(
         for one, content in contents.items():
             _show(cli.out, one, content)
     else:
-        approval_table(cli.out, found)
+        approval_table(cli.out, found, is_filtered=where != TaskFilter())
     show_age(allowed)
 
 
@@ -104,10 +104,12 @@ async def warn_if_approval(client: Client, task_id: str, signal: str) -> None:
             )
 
 
-def approval_table(out: Output, found: Sequence[TaskApproval]) -> None:
+def approval_table(
+    out: Output, found: Sequence[TaskApproval], *, is_filtered: bool = False
+) -> None:
     """Print a line for each request."""
     rows = [(*_facts(one).values(), " ".join(one.summary.split())) for one in found]
-    out.table(_ROW, rows, "no pending approvals")
+    out.table(_ROW, rows, "no matching approvals" if is_filtered else "no pending approvals")
 
 
 def _facts(one: TaskApproval) -> dict[str, object]:

@@ -179,7 +179,8 @@ async def list_tasks(
     """List tasks in order of submission.
 
     For `--state` and JSON, a parked task is usually `ready`. To see which of a tenant's runs are
-    waiting, and for what: `--roots --state suspended --label tenant=acme`."""
+    waiting, and for what: `--roots --state suspended --state ready --state scheduled --label
+    tenant=acme`."""
     where = filters.task_filter(queue, state, kind, label, error, since, until)
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:

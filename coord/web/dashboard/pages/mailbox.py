@@ -131,11 +131,15 @@ async def _state(visit: Visit, info: MailboxInfo, instances: list[TaskRecord]) -
         return f"The state is in task {info.task_id}, which could not be read."
     if not instances:
         return "No instance is running, and the history has none."
-    if instances[0].state != "completed":
-        first = await read_entry(visit.client, instances[0], 1)
-        if first and note_of(first) == "restart" and first.outcome:
-            return outcome_content(first.outcome)
-    return "The agent has its default state."
+    if instances[0].state == "completed":
+        return "The agent has returned, so its next instance starts with the default state."
+    first = await read_entry(visit.client, instances[0], 1)
+    if first and note_of(first) == "restart" and first.outcome:
+        return outcome_content(first.outcome)
+    return (
+        "The agent has not saved a state with ctx.restart. "
+        f"The steps of task {instances[0].id} show the messages that it has received."
+    )
 
 
 def _turns(task: TaskRecord) -> Iterator[_Turn]:
