@@ -146,7 +146,7 @@ def _client_parts() -> Iterator[type]:
     blocking = importlib.import_module("coord.client.sync").Client("a:1")
     with blocking:
         for client in (blocking, importlib.import_module("coord.client").Client("a:1")):
-            parts = [type(part) for name, part in vars(client).items() if name[0] != "_"]
+            parts = [type(getattr(client, name)) for name in dir(client) if name[0] != "_"]
             yield from (part for part in parts if part.__module__.startswith(OURS))
 
 

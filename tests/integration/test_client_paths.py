@@ -27,12 +27,10 @@ from tests.support import (  # noqa: F401 - they add their samples to the others
     primitive_samples,
     workflow_client_samples,
 )
-from tests.support.client_samples import READS, SAMPLES, Cluster, Face
+from tests.support.client_samples import PARTS, READS, SAMPLES, Cluster, Face
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
-
-PARTS = [name for name in vars(Client("127.0.0.1:1")) if not name.startswith("_")]
 
 
 def methods() -> dict[str, inspect.Signature]:

@@ -57,7 +57,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Tasks/ListQueues": ("reader", {}),
     "coord.v1.Tasks/QueueStats": ("reader", {"queue": "q"}),
     "coord.v1.Activity/Get": ("reader", {}),
-    "coord.v1.Activity/CountAttention": (KNOWN, {}),
+    "coord.v1.Activity/CountAttention": ("reader", {}),
     "coord.v1.Keys/History": ("reader", {"key": b"k"}),
     "coord.v1.Tasks/PauseQueue": ("operator", {"queue": "q"}),
     "coord.v1.Tasks/SetQueue": ("operator", {"queue": "q"}),

@@ -55,6 +55,8 @@ NO_RIGHT_NEEDED: Final = {
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Lease/LeaseGrant",  # names no key: see test_watch_access.py
 }
+FILTERED: Final = {"/coord.v1.Activity/CountAttention"}
+"""Methods whose request names nothing. They answer with what the caller may read."""
 NO_METHOD: Final = {
     "MatchTasks",
     "CancelLockWait",
@@ -122,7 +124,7 @@ def beyond_status(known: Known) -> Cases:
 
 def test_every_command_and_method_has_a_case() -> None:
     tried = {path_of(method) for method, _ in all_cases(SAMPLE)}
-    assert set(PROTO_METHODS) == tried | NO_RIGHT_NEEDED | STREAMS
+    assert set(PROTO_METHODS) == tried | NO_RIGHT_NEEDED | STREAMS | FILTERED
     untried = {
         kind for kind, spec in REGISTRY.commands.items() if f"/{spec.access.action}" not in tried
     }
@@ -310,6 +312,18 @@ async def test_every_case_works_for_the_owner() -> None:
                 if outcome.reason in REFUSALS or (outcome.reason and not absent):
                     failed.append((method, outcome))
     assert failed == []
+
+
+async def test_the_counts_for_an_intruder_cover_only_its_own_work() -> None:
+    method = "Activity/CountAttention"
+    async with victim() as (node, _):
+        assert (await ask(node.admin, method)).pending_decisions > 0
+        counts = await ask(await outsider(node), method)
+        shown = {field.name: value for field, value in counts.ListFields()}
+        assert shown.keys() - {"header"} == {"pending_decisions"}
+        assert counts.pending_decisions == 0
+    async with victim() as (node, _):
+        assert (await attempt(await neighbour(node), method, 0)).reason == "PERMISSION_DENIED"
 
 
 # ---- streams

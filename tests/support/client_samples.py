@@ -10,6 +10,7 @@ import tempfile
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import cached_property
 from typing import Any
 
 import pytest
@@ -40,6 +41,11 @@ from coord.common.journal_keys import PARKED_KEY
 from coord.common.released_messages import CHANGED
 from coord.node.node import Node
 
+PARTS = [
+    name
+    for name, one in vars(Client).items()
+    if isinstance(one, cached_property) and name[0] != "_"
+]
 _numbers = itertools.count(1)
 
 

@@ -266,7 +266,6 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Tasks/ListQueues", {}),
         ("Tasks/QueueStats", {"queue": "q"}),
         ("Activity/Get", {}),
-        ("Activity/CountAttention", {}),
         ("Keys/History", {"key": b"key"}),
         ("Tasks/PauseQueue", {"queue": "q", "paused": True}),
         ("Tasks/SetQueue", {"queue": "q", "quota_tasks": 9}),

@@ -20,7 +20,7 @@ _REQUEST_HEADER: Final = "coord.v1.RequestHeader"
 # A method that is not recognized here counts as a write, which is the safe mistake.
 _READ: Final = re.compile(
     r"(Get|List|Read|Wait|Explain|Find|Observe|Await|Diagnose|WhoAmI|Results|History|QueueStats"
-    r"|Status|NodeStatus|NodeDigest|BackupBarrier)([A-Z].*)?"
+    r"|Status|NodeStatus|NodeDigest|BackupBarrier|Count)([A-Z].*)?"
 )
 _TIED_TO_SESSION: Final = (
     *("/coord.v1.Tasks/Claim", "/coord.v1.Scheduling/SetWorker", "/coord.v1.TaskTypes/Declare"),

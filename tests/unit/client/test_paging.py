@@ -15,6 +15,7 @@ from coord.client import Client, CoordError, LimitBudget, Stale, TaskSpec, pagin
 from coord.client.context import ClientContext
 from coord.testing import LocalCluster
 from coord.workflow.builder import WorkflowBuilder
+from tests.support.client_samples import PARTS
 from tests.support.pages import Shell
 
 
@@ -25,8 +26,9 @@ def small_pages(monkeypatch):
 
 def test_a_plain_list_is_complete_by_default():
     defaults = {}
-    for part, owner in vars(Client("127.0.0.1:1")).items():
-        for name, method in inspect.getmembers(type(owner), inspect.isfunction):
+    client = Client("127.0.0.1:1")
+    for part in PARTS:
+        for name, method in inspect.getmembers(type(getattr(client, part)), inspect.isfunction):
             signature = inspect.signature(method)
             limit = signature.parameters.get("limit") or signature.parameters.get("most")
             if limit and "list[" in signature.return_annotation:

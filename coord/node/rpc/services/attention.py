@@ -17,7 +17,7 @@ from coord.core.topics.state import topic_tables
 from coord.core.workflows.state.records import WorkflowState
 from coord.core.workflows.state.tables import flow_tables
 from coord.node.rpc.call import Call, Method, read_method
-from coord.node.rpc.needs import ANYBODY
+from coord.node.rpc.needs import ANYBODY, reads
 from coord.node.rpc.services.context import Backend
 from coord.pb import activity_pb2 as pb
 
@@ -39,7 +39,7 @@ class AttentionService:
         yield read_method("/coord.v1.Activity/CountAttention", self.count, ANYBODY)
 
     async def count(self, call: Call) -> bytes:
-        """Return each count whose list the caller may read."""
+        """Return each count whose list the caller may read. A caller without any is denied."""
         call.parse(pb.CountAttentionRequest)
         state, namespace = await self._backend.read(call), call.namespace
         caller, counts = self._backend.rules.caller(call), pb.CountAttentionResponse()
@@ -62,6 +62,8 @@ class AttentionService:
                 counts.pending_decisions += questions(state).count((namespace, ""), state.now_ms)
             elif may_read(thing, SOME_NAME):
                 counts.pending_decisions += await self._readable(caller, thing, namespace)
+        if not counts.ListFields():
+            self._backend.rules.check(call, reads(Thing.QUEUE), call)  # this raises the denial
         return self._backend.show(counts)
 
     async def _readable(self, caller: Caller, thing: Thing, namespace: str) -> int:

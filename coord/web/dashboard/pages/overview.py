@@ -106,11 +106,12 @@ async def overview(visit: Visit) -> dict[str, object]:
     }
     if status is not None and not status.leader:  # the other reads would wait for one
         return context
-    queues, points, counts = await asyncio.gather(
+    queues, points, found = await asyncio.gather(
         optional(summarize_queues(client)),
         optional(client.queues.activity(_WINDOWS[window])),
-        count_attention(client),
+        optional(count_attention(client)),
     )
+    counts = found or {}
     if queues is not None:
         context["work"] = _work(queues)
         counts["dead_tasks"] = sum(one.dead for one in queues)
