@@ -84,5 +84,5 @@ class Pager:
             deadline.timeout_ms = whole_ms  # for error messages
 
     def discount(self, rows: int) -> None:
-        """Do not count rows toward the limit that were deleted while the caller loaded them."""
+        """Do not count rows toward the limit that the caller has left out of its result."""
         self._count -= rows

@@ -280,6 +280,12 @@ class Mailboxes(ReportsUnkeyed):
         handles their dead letters."""
         request = pb.ListMailboxesRequest(prefix=prefix, after_name=after, held=held)
         pager = Pager(self._core, timeout_ms, limit, stale, per_page=True)
+        found: builtins.list[pb.MailboxInfo] = []
+        async for reply in pager.pages(LIST_MAILBOXES, request, "mailboxes", after_name="name"):
+            # A node of an older release ignores `held`.
+            page = [one for one in reply.mailboxes if one.blocked or not held]
+            pager.discount(len(reply.mailboxes) - len(page))
+            found += page
         return [
             MailboxInfo(
                 one.name,
@@ -291,9 +297,7 @@ class Mailboxes(ReportsUnkeyed):
                 one.blocked,
                 one.paused_task_id,
             )
-            async for reply in pager.pages(LIST_MAILBOXES, request, "mailboxes", after_name="name")
-            for one in reply.mailboxes
-            if one.blocked or not held  # an older node ignores `held`
+            for one in found
         ]
 
     async def delete(

@@ -7,7 +7,9 @@ import pytest
 from agentnode import Agent, Context, Node, PermanentError
 from coord.client import Client, Rule, TaskFailedError, TaskSpec
 from coord.client.diagnosis.attention import count_attention
+from coord.core.topics.queries import topic_step
 from coord.node.rpc.services.tasks import search
+from coord.node.rpc.services.topics import mailboxes
 from tests.support.blobs import checked_state
 from tests.support.dashboard import Dashboard, dashboard
 from tests.support.parking import parked_run, worker
@@ -121,3 +123,14 @@ async def test_one_step_of_a_search_reaches_dead_and_parked_tasks(monkeypatch) -
         await d.cluster.advance(1)
         assert dead.task_id in (await d.get((await d.get("/")).link("Dead tasks"))).text
         assert [one.task_id for one in (await tasks.search(parked=True)).tasks] == [parked]
+
+
+async def test_held_mailboxes_are_found_on_a_node_that_ignores_the_filter(monkeypatch) -> None:
+    monkeypatch.setattr(mailboxes, "topic_step", lambda *args, held: topic_step(*args))
+    async with dashboard() as d:
+        client = d.cluster.client
+        d.cluster.work(agent)
+        await client.mailboxes.send("a", 1)
+        await hold_mailbox(client)
+        found = await client.mailboxes.list(held=True, limit=1)
+        assert [one.name for one in found] == ["account/ann"]
