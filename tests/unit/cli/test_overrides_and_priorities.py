@@ -41,7 +41,7 @@ def cli(monkeypatch, capsys):
         ("task priority t1 -15", ("t1", -15), {}, "t1 has priority -15"),
         (
             "task bulk priority --dry-run -15 -q -1",
-            ("prioritize", TaskFilter(queue="-1", states=[])),
+            ("prioritize", TaskFilter(queue="-1")),
             {"priority": -15},
             "2 tasks to set to priority -15",
         ),

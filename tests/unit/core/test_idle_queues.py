@@ -215,7 +215,7 @@ DEPENDENTS = {
 
 
 def test_every_setting_is_a_dependent():
-    assert set(SetQueue.__dataclass_fields__) - set(DEPENDENTS) == {"queue"}
+    assert set(SetQueue.__dataclass_fields__) - set(DEPENDENTS) == {"queue", "expected"}
 
 
 @pytest.mark.slow
