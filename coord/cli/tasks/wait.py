@@ -16,6 +16,7 @@ lazy from coord.client import Client, Task, TaskState
 lazy from coord.client.tasks.replaced import wait_latest
 lazy from coord.client.transport.errors import (
     CoordError,
+    DeadlineError,
     DefiniteError,
     NoLeaderError,
     UnavailableError,
@@ -37,7 +38,14 @@ async def wait_for(
         left_ms = None if until_s is None else max(1, round((until_s - time.monotonic()) * 1e3))
         step_ms = cli.timeout_ms if left_ms is None else min(cli.timeout_ms, left_ms)
         task_ids, is_last = latest_ids, step_ms == left_ms
-        return await client.tasks.wait(task_ids, timeout_ms=step_ms)
+        try:
+            return await client.tasks.wait(task_ids, timeout_ms=step_ms)
+        except DeadlineError, NoLeaderError, UnavailableError:
+            if is_last:
+                raise
+        # The outage may have begun only at the end of this step, as in a change of leader.
+        await client.tasks.get(task_ids[0], omit_payload=True)
+        return await step(task_ids)
 
     try:
         while True:

@@ -57,6 +57,16 @@ def test_submit_and_wait_ends_after_its_bound(cli: Cli) -> None:
     assert cli.client.calls[-1][2]["timeout_ms"] <= 200
 
 
+def test_a_wait_outlasts_a_leader_change_at_the_end_of_a_poll(cli: Cli) -> None:
+    def wait(*_: Any, **__: Any) -> list[Any]:
+        if "tasks.get" not in names(cli):
+            raise errors.DeadlineError("no answer", "DEADLINE_EXCEEDED")
+        return [make_task(state=TaskState.COMPLETED, result=b"42")]
+
+    cli.client.replies |= {"tasks.wait": wait, "tasks.get": make_task()}
+    assert cli("task", "wait", "t1").out.endswith("completed  42\n")
+
+
 def test_ctrl_c_while_waiting_says_how_to_go_on(cli: Cli) -> None:
     cli.client.replies |= {
         "tasks.submit": SubmittedTask("t1", 9, False),
@@ -79,6 +89,7 @@ def test_an_error_while_waiting_does_not_lose_the_id(
     cli: Cli, error: errors.CoordError, code: int
 ) -> None:
     cli.client.replies |= {"tasks.submit": SubmittedTask("t1", 9, False), "tasks.wait": error}
+    cli.client.replies["tasks.get"] = error
     result = cli("task", "submit", "-q", "q", "--wait")
     assert result.code == code
     assert "t1" in result.err.splitlines()[-1]
