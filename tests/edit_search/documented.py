@@ -102,6 +102,13 @@ class shop:
     async def ship(parcel):
         return world.model("ship", parcel)
 """,
+    "service": """
+class bank:
+    async def cents_paid(order):
+        return len(world.read(order))
+    async def pay_back(payment, idempotency_key):
+        world.pay(payment["order"], payment["cents"], idempotency_key)
+""",
     "topics": _BANK,
     "workflow-failures": "down = ()",
     "chat": _CHAT,
