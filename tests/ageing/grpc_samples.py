@@ -136,6 +136,7 @@ async def _use_methods_of_runs(call: Call, client: Client) -> None:
 
 
 async def _use_other_methods(call: Call, client: Client) -> None:
+    await call("Activity/CountAttention")
     await call("Auth/GetRoots")
     # Whether the client uses these three depends on timing.
     await call("Boards/Wait", board="b", key="k")

@@ -524,10 +524,10 @@ BROKEN: dict[str, tuple[Patch, str, str | None]] = {
 # the histories, the search only takes longer. Then enter the seeds that `pytest -s` prints.
 FIRST = {
     "filter": 3, "sync": 5, "own copy": 7, "second vote": 62, "late timers": 1, "drift": 5,
-    "promises": 3, "deduplication": 61, "confirmed ages": 3, "one member": 3, "learners": 5,
-    "memory": 1, "failed syncs": 46, "own batches": 3, "slots": 4, "limits": 3, "effects": 7,
+    "promises": 3, "deduplication": 88, "confirmed ages": 3, "one member": 3, "learners": 5,
+    "memory": 2, "failed syncs": 46, "own batches": 3, "slots": 4, "limits": 3, "effects": 7,
     "signals": 4, "revocations": 6, "waiting claims": 12, "dead connections": 3, "early joins": 33,
-    "failures": 6, "nodes": 2, "mailboxes": 1, "compensation": 119,
+    "failures": 25, "nodes": 2, "mailboxes": 2, "compensation": 119,
 }  # fmt: skip
 SEARCHED = 60
 
