@@ -6,7 +6,9 @@ cannot disconnect its worker."""
 from __future__ import annotations
 
 import asyncio
-from functools import partial
+from functools import cached_property, partial
+from operator import attrgetter
+from typing import Final
 
 from agentnode.handler.fetches import topics_of
 from agentnode.handler.unkeyed import check_unkeyed
@@ -16,11 +18,16 @@ from coord.client.sync import Client as BlockingClient
 from coord.client.sync.by_hand.client import BlockingClient as BlockingBase
 from coord.client.sync.loop import BlockingLoop
 
+_create_services: Final = attrgetter(
+    *(name for name, one in vars(Client).items() if isinstance(one, cached_property))
+)
+
 
 class SharedClient(Client):
     """A view of a client that its owner closes."""
 
     def __init__(self, owned: Client, run: Run) -> None:
+        _create_services(owned)  # or the view would create its own, which no owner closes
         vars(self).update(vars(owned))
         self._note_grant = run.note_grant
         check = partial(check_unkeyed, run)
