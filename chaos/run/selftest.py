@@ -15,6 +15,7 @@ from chaos.workloads.base import Surroundings, WorkloadOptions
 CLIENTS, RATE = 6, 600.0
 TURN_S = 0.01
 STUCK_AFTER_S = 5.0
+_RATE_FACTORS = {"journal": 10 / 3}  # its tasks call no children here, so more fit
 
 
 async def _turns(seconds: float) -> None:
@@ -36,6 +37,7 @@ async def try_store(
     stuck_after_s: float = STUCK_AFTER_S,
 ) -> CheckResult:
     """Run a workload on the store for a while, and return the result of its checker."""
+    rate *= _RATE_FACTORS.get(workload_name, 1)
     options = WorkloadOptions(clients=CLIENTS, rate=rate, stuck_after_s=stuck_after_s)
     workload = WORKLOADS[workload_name](options, seed)
     loop = asyncio.get_running_loop()

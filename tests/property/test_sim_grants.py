@@ -33,7 +33,7 @@ def test_a_semaphore_that_grants_too_much_is_caught(monkeypatch):
 def test_a_write_of_a_deposed_leader_is_caught(monkeypatch):
     holds = fences._holds
     monkeypatch.setattr(fences, "_holds", lambda *a: a[2].name == "election" or holds(*a))
-    assert "wrote after its successor" in failure_of(0)
+    assert "wrote after its successor" in failure_of(1)
 
 
 @pytest.mark.parametrize(

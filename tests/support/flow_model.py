@@ -130,6 +130,7 @@ class FlowModel:
             else:
                 grows = how == "COMPLETED" and self._added(flow, node, unit)
                 node.units[unit] = how
+                node.stopped |= {unit} if node.goal else set()
                 if grows and flow.state in GOES_ON:
                     node.units[unit] = "GROWS"
                     self._note_commit(node)
@@ -467,8 +468,8 @@ class FlowModel:
         sizes = [min(batch, node.total - at) for at in range(0, node.total, batch)]
         failed = sum(
             size
-            for size, how in zip(sizes, node.units, strict=False)
-            if how in {"DEAD", "CANCELLED"}
+            for unit, (size, how) in enumerate(zip(sizes, node.units, strict=False))
+            if how in {"DEAD", "CANCELLED"} and unit not in node.stopped
         )
         is_too_many = failed * 1_000 > over.tolerate_permille * node.total
         if not node.goal and is_too_many and not over.finish_all:
@@ -522,6 +523,7 @@ class FlowModel:
                 del node.tasks[unit]
                 if node.units:
                     node.units[unit] = "ASKED" if task.asks else "CANCELLED"
+                    node.stopped.add(unit)
         if node.tasks:
             return
         if node.spec.map is not None and node.state == "OPEN":

@@ -33,6 +33,7 @@ class ModelNode:
     total: int = 0
     units: list[str] = field(default_factory=list)
     """Of a map: how each task has ended, or "". It GROWS while nodes go on that it has added."""
+    stopped: set[int] = field(default_factory=set)  # units that ended after the map had a goal
     missing: set[int] = field(default_factory=set)  # units for which there was no item
     iteration: int = 0
     again: bool = False  # a loop that is to be done once more

@@ -166,6 +166,7 @@ class ResumingModel(FlowModel):
     def _continue(self, flow: Flow, node: ModelNode) -> None:
         if node.spec.map is not None:
             node.facts = {}
+            node.stopped = set()
             for unit, how in enumerate(node.units):
                 node.units[unit] = "REDO" if how not in {"COMPLETED", "GROWS"} else "COMPLETED"
                 if self._added(flow, node, unit):
