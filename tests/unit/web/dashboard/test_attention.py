@@ -126,7 +126,7 @@ async def test_one_step_of_a_search_reaches_dead_and_parked_tasks(monkeypatch) -
 
 
 async def test_held_mailboxes_are_found_on_a_node_that_ignores_the_filter(monkeypatch) -> None:
-    monkeypatch.setattr(mailboxes, "topic_step", lambda *args, held: topic_step(*args))
+    monkeypatch.setattr(mailboxes, "topic_step", lambda *a, held: topic_step(*a, held=False))
     async with dashboard() as d:
         client = d.cluster.client
         d.cluster.work(agent)
