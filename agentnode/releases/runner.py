@@ -31,7 +31,7 @@ from agentnode.runners.process_pool import Crash
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.startup import retry_at_start
 from agentnode.worker.worker import Worker
-from coord.client import ClaimedTask, Client
+from coord.client import ClaimedTask, Client, PermissionDeniedError
 from coord.client.types import SparedTask
 from coord.common.causes import ReturnCause
 from coord.common.released_messages import STAYS, UNUSABLE
@@ -93,9 +93,11 @@ class ReleaseRunner:
         except CoordError as error:
             if is_worth_repeating(error):
                 raise
+            is_denied = isinstance(error, PermissionDeniedError)
+            remedy = "Give it the `worker` role" if is_denied else "Correct that"
             raise WorkerRefusedError(
-                f"the worker could not store its release: {error}. Give it the `worker` role, or"
-                " turn pinning off with --no-pin-releases or pin_releases=False"
+                f"the worker could not store its release: {error}. {remedy}, or turn pinning off"
+                " with --no-pin-releases or pin_releases=False"
             ) from error
         self._log.info("release stored", release=self._own.archive.manifest.name)
         self._store.offer = worker._offer.add_types

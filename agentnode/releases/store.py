@@ -22,7 +22,13 @@ from agentnode.releases.archive import (
     verified,
 )
 from agentnode.releases.own import OwnRelease
-from coord.client import Client, KeptRelease, NotFoundError, PermissionDeniedError
+from coord.client import (
+    Client,
+    FailedPreconditionError,
+    KeptRelease,
+    NotFoundError,
+    PermissionDeniedError,
+)
 from coord.client.diagnosis.release_origins import record_origin
 from coord.client.diagnosis.releases import prefixes
 from coord.client.keys.confinement import unconfined
@@ -173,6 +179,17 @@ async def download(client: Client, name: str) -> bytes:
 
 
 async def _download(client: Client, blob: str) -> bytes:
+    """Workers that start together each store their release once, so any of them may replace the
+    blob during a read."""
+    while True:
+        try:
+            return await _read(client, blob)
+        except FailedPreconditionError as error:
+            if error.reason != "BLOB_CHANGED":
+                raise
+
+
+async def _read(client: Client, blob: str) -> bytes:
     stored = bytearray()
     try:
         async with aclosing(client.blobs.stream(blob)) as chunks:
