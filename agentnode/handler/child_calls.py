@@ -128,9 +128,17 @@ class ChildCall(Generic[R]):
         run = self._run
         if self._on_loop is not None or self._blocks is None:
             return self._step("start", self._start)
-        may_defer = bool(self._token_step) and run.collector.expects_quick_child
+        may_defer = run.collector.expects_quick_child and self._can_submit_record_token()
         call = DurableCall(run, self._call_of("start", self._start), run.origin())
         return call.hidden_step(may_defer=may_defer)
+
+    def _outcome_step(self) -> Coroutine[Any, Any, bytes | None]:
+        run = self._run
+        if self._on_loop is not None or run.collector.early_child != self.ids[0]:
+            return self._step("outcome", self._outcome)
+        return DurableCall(
+            run, self._call_of("outcome", self._outcome), run.origin()
+        ).durable_step()
 
     def _can_submit_record_token(self) -> bool:
         run = self._run
@@ -172,7 +180,7 @@ class ChildCall(Generic[R]):
                 if not self._signalled:
                     timeout_ms = await self._await_signal(timeout_ms, keep_concurrency)
                 try:
-                    self._result = await self._step("outcome", self._outcome)
+                    self._result = await self._outcome_step()
                 except FAILURES as failure:
                     self._failure = failure
                     retry = partial(self._retry_escaped, failure)

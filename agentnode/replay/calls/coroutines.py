@@ -53,7 +53,7 @@ Prepare = Callable[[], Awaitable[object]]
 class DurableCall:
     """One call, from its start until the handler has its outcome."""
 
-    _may_defer = _is_hidden = False
+    _may_defer = _is_hidden = _is_durable = False
     deferred_key = ""  # of the entry that `hidden_step` has left to its caller
 
     def __init__(self, run: Run, call: Call, origin: Origin) -> None:
@@ -93,6 +93,12 @@ class DurableCall:
         entry then leads the next write. Until then, the caller must not act on an outcome that
         could differ in a replay, except in a request that records it under `deferred_key`."""
         self._is_hidden, self._may_defer = True, may_defer
+        return self.step()
+
+    def durable_step(self) -> Coroutine[Any, Any, Any]:
+        """Do the same as `step`, for a value that the cluster has already made durable. If the
+        handler has one branch, return before the entry is stored."""
+        self._is_durable = True
         return self.step()
 
     async def atomic_step(self, commits: Commits, policy: Policy | None) -> Any:
@@ -437,7 +443,12 @@ class DurableCall:
         item = JournalWrite(JournalState.STEP, slot.key, outcome, marks=marks)
         item = inputs.attach(item, self._input)
         is_plain = not (was_cancelled or changes or self._call.perform or self._call.node)
-        if run.branches.alone and run.journal.is_idle and is_plain and self._files is None:
+        is_plain = is_plain and run.branches.alone and self._files is None
+        if self._is_durable and is_plain and run.order.is_free and run.journal.can_defer:
+            run.journal.defer_briefly([item])
+            self._succeeded(run.journal.place(item, None))
+            return value
+        if is_plain and run.journal.is_idle:
             # A submit records only the key and the outcome of a token's step, which has no name.
             if (
                 self._may_defer

@@ -6,7 +6,10 @@ ends immediately, and both entries share a write. This is only for completed tas
 again. A failed child may be retried, and its next signal would be lost while the last is unread.
 
 A run whose last child completed before the run could suspend expects the same of the next one. It
-gives that child a moment, which is cheaper than the two writes that would precede its wait."""
+gives that child a moment, which is cheaper than the two writes that would precede its wait.
+
+A completed child's result is durable, and a replay would read the same one. So a long run with one
+branch continues with it, and both entries share a write with the next one."""
 
 from __future__ import annotations
 
@@ -30,6 +33,7 @@ from coord.core.base.levels import BATCHED_CHILDREN_LEVEL
 
 _BATCH: Final = 250  # children, whose waits and outcomes fill one write
 _QUICK_MS: Final = 20  # about the time that those writes take
+_EARLY_BYTES: Final = 4_096  # a full journal could reject a larger result, and take the next entry
 _TASK_SIGNAL: Final = "$task:"
 
 
@@ -64,6 +68,7 @@ class Collector:
         self._history, self._order = history, order
         self._results: dict[str, bytes | None] = {}  # None: it must be collected by itself
         self.expects_quick_child = False
+        self.early_child = ""  # the last one of `end_early`
         self.submitted_s = -math.inf  # when the last child was submitted
 
     def accepts(self, due: Due) -> bool:
@@ -108,7 +113,7 @@ class Collector:
 
     def end_waits(self, due: Sequence[Due]) -> list[Recorded]:
         """End the first of these waits, as far as their results have been read, and return their
-        ends. Call this inside `Journal.batch`."""
+        ends. Call this where `Journal.defer` is allowed."""
         batch = takewhile(lambda one: self._results.get(one.child) is not None, due[:_BATCH])
         items, ends, history = [], [], self._history
         for key, signal in batch:
@@ -121,6 +126,16 @@ class Collector:
             history.outcomes[Kind.WAIT, key] = ends[-1]
         self._journal.defer(items)
         return ends
+
+    def end_early(self, due: Due) -> Recorded | None:
+        """End the only wait without waiting for a write, unless its result is large."""
+        result = self._results.get(due.child)
+        if result is None or len(result) > _EARLY_BYTES:
+            return None
+        (end,) = self.end_waits([due])
+        self._journal.defer_briefly(())
+        self.early_child = due.child
+        return end
 
     async def reactions(self) -> None:
         """Return when the steps after the waits have submitted their outcomes."""

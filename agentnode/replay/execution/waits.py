@@ -107,6 +107,7 @@ class Pending:
     has_mail: bool | None = None  # whether its mailbox has a message; None: unknown
     is_pause: bool = False  # it stands for a call that may not start while the task is paused
     has_yielded: bool = False  # to an outcome that might have cancelled it
+    may_defer_end: bool = True  # unless the cluster has forbidden that for its live wait
 
     @property
     def mailbox(self) -> str:
@@ -346,6 +347,7 @@ class Waits:
     async def _collect(self) -> None:
         """End the waits for completed children together, up to the first other wait that is due."""
         await self._handler.collector.read([Due(one.slot.key, end) for one, end in self._due()])
+        await self._flush()
         await self._end_collected(self._due)
 
     async def _collect_only_wait(self) -> bool:
@@ -356,15 +358,26 @@ class Waits:
             return False
         collector, may_stay = self._handler.collector, self._live_wait(wait.signals) is not None
         due = await collector.look_ahead(wait.slot.key, wait.signals, may_stay=may_stay)
-        if due is not None:
+        if due is None:
+            return list(self._pending) != [wait]
+        await self._flush()
+        is_only = may_stay and list(self._pending) == [wait] and not self.cancelling
+        if is_only and self._may_continue_early(wait) and (end := collector.end_early(due)):
+            self._end(wait, end)
+        else:
             await self._end_collected(lambda: [(wait, due.signal)] * (wait in self._pending))
-        return due is not None or list(self._pending) != [wait]
+        return True
+
+    def _may_continue_early(self, wait: Pending) -> bool:
+        """Return whether the only wait may end before that is recorded."""
+        order = self._handler.order
+        is_free = order.is_open and order.is_free and self._journal.can_defer
+        return is_free and wait.may_defer_end and not self._held.is_paused
 
     async def _end_collected(
         self, find_due: Callable[[], Sequence[tuple[Pending, JournalEntry | None]]]
     ) -> None:
         collector = self._handler.collector
-        await self._flush()
         async with self._journal.batch():
             due = [] if self.cancelling else find_due()
             ends = collector.end_waits([Due(wait.slot.key, signal) for wait, signal in due])
@@ -609,6 +622,8 @@ class Waits:
         suspended."""
         held, live_waits, waits = self._held, self._services.live_waits, list(self._pending)
         assert live_waits is not None
+        for wait in waits:
+            wait.may_defer_end = live.may_defer_end
         left_s = self._alive_left_s()
         self._alive_since_s = self._alive_since_s or clock.now_s()
         with live_waits.keeping(held, live):
@@ -624,7 +639,7 @@ class Waits:
                 await asyncio.sleep(0)  # the lender acts in the next iteration of the loop
                 slot_s = live_waits.limit_s(held, self._journal.length) / 10  # about a replay
                 continues = await live_waits.resume(held, slot_s) and not live.must_suspend
-            if continues and request.key and live.may_defer_end and waits == list(self._pending):
+            if continues and request.key and waits == list(self._pending):
                 self._end_unrecorded(waits[0], live)
             if continues or waits != list(self._pending):  # or the handler has cancelled a wait
                 for wait in waits:
@@ -639,8 +654,8 @@ class Waits:
     def _end_unrecorded(self, wait: Pending, live: LiveWait) -> None:
         """End the only wait of the only branch without a request, if its outcome is durable: it is
         a sleep that has elapsed, or the cluster has pushed the application's signal."""
-        journal, order, signal = self._journal, self._handler.order, live.signal
-        if not (order.is_open and order.is_free and journal.is_idle) or self._held.is_paused:
+        journal, signal = self._journal, live.signal
+        if not (self._may_continue_early(wait) and journal.is_idle):
             return
         if not wait.signals and self._is_deadline_due():
             state, name, value = JournalState.TIMED_OUT, "", b""
@@ -649,7 +664,7 @@ class Waits:
         else:
             return
         if name.isascii() and not name.startswith("$"):
-            journal.defer_briefly(item := JournalWrite(state, wait.slot.key, name.encode()))
+            journal.defer_briefly([item := JournalWrite(state, wait.slot.key, name.encode())])
             position, entry = journal.place(item, None).recorded
             number = live.journal_length + 1  # at least, so it is not an earlier run's entry
             entry = entry._replace(number=number, outcome=value, outcome_bytes=len(value))

@@ -124,7 +124,7 @@ class Journal:
     def defer(self, items: Sequence[JournalWrite]) -> None:
         """Put items at the front of the next write, and do not report on them. Whatever rejects
         them also rejects the entries that follow. Call this inside `batch`, or while the journal
-        `is_idle`."""
+        `can_defer`."""
         self._deferred += items
 
     def send_deferred(self) -> None:
@@ -132,13 +132,14 @@ class Journal:
         if self._deferred and self._sender is None:
             self._sender = self.start(self._send_all())
 
-    def defer_briefly(self, item: JournalWrite) -> None:
-        """Do the same as `defer`, but send the item by itself unless a write follows soon."""
-        self._deferred.append(item)
-        self.send_timer = asyncio.get_running_loop().call_later(_BRIEFLY_S, self.send_deferred)
+    def defer_briefly(self, items: Sequence[JournalWrite]) -> None:
+        """Do the same as `defer`, but send the items by themselves unless a write follows soon."""
+        self._deferred += items
+        if self.send_timer is None:
+            self.send_timer = asyncio.get_running_loop().call_later(_BRIEFLY_S, self.send_deferred)
 
     async def write_briefly_deferred(self) -> None:
-        """Return when the item of `defer_briefly`, if any, has been written."""
+        """Return when the items of `defer_briefly`, if any, have been written."""
         if self.send_timer is not None:
             self.send_deferred()
             await self.drained()
@@ -178,6 +179,11 @@ class Journal:
         """True if no ordered write is waiting or under way."""
         is_waiting = self._queue or self._deferred
         return not (self._sender or is_waiting or self._lock.locked() or self._kept)
+
+    @property
+    def can_defer(self) -> bool:
+        """True if it would be idle without its deferred items."""
+        return not (self._sender or self._queue or self._lock.locked() or self._kept)
 
     async def drained(self) -> None:
         """Return when the submitted writes have been reported."""
