@@ -128,7 +128,7 @@ class ChildCall(Generic[R]):
         run = self._run
         if self._on_loop is not None or self._blocks is None:
             return self._step("start", self._start)
-        may_defer = run.collector.expects_quick_child and self._can_submit_record_token()
+        may_defer = bool(self._token_step) and run.collector.expects_quick_child
         call = DurableCall(run, self._call_of("start", self._start), run.origin())
         return call.hidden_step(may_defer=may_defer)
 
@@ -136,9 +136,8 @@ class ChildCall(Generic[R]):
         run = self._run
         if self._on_loop is not None or run.collector.early_child != self.ids[0]:
             return self._step("outcome", self._outcome)
-        return DurableCall(
-            run, self._call_of("outcome", self._outcome), run.origin()
-        ).durable_step()
+        call = self._call_of("outcome", self._outcome)
+        return DurableCall(run, call, run.origin()).durable_step()
 
     def _can_submit_record_token(self) -> bool:
         run = self._run

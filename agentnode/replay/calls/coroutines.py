@@ -421,6 +421,8 @@ class DurableCall:
 
     async def _run_step(self) -> Any:
         run, slot, inputs = self._run, self._slot, self._run.journal.inputs
+        if self._may_defer:  # its entry may be recorded by a request that would overtake these
+            await run.journal.write_briefly_deferred()
         if run.files is not None:
             await self._prepare_files(run.files)
         self._input = inputs.capture(self._call)

@@ -8,7 +8,7 @@ import pytest
 
 from agentnode import Agent, Context, TaskContext, WaitTimeoutError
 from agentnode.base import live_waits
-from coord.client import TaskState
+from coord.client import Client, TaskState
 from coord.testing import LocalCluster, explore
 from tests.support.deployments import checked_cluster
 from tests.support.planted_faults import reconnect_by_restart
@@ -312,7 +312,8 @@ def mixed():
     async def run(ctx: Context) -> list[int]:
         await ctx.sleep(10)
         assert [await ctx.call(child, 0), await ctx.call(child, 0)] == [0, 0]  # quick ones
-        found = [await ctx.call(child, 1), await ctx.wait("go", returns=int)]
+        found = [await ctx.step(abs, await ctx.call(child, 1))]
+        found.append(await ctx.wait("go", returns=int))
         found.append(await ctx.receive("box", returns=int))
         return [*found, *await asyncio.gather(ctx.call(child, 4), ctx.call(child, 5))]
 
@@ -437,6 +438,54 @@ async def test_the_end_of_a_wait_shares_a_write_with_the_next_step():
     for point in range(len(cluster.points)):
         async with checked_cluster(keep_alive=True, crash_at=point) as crashing:
             await chat()(crashing)
+
+
+def delegation(ledger: Log, size: int = 1, **options):
+    """Each step enters how many collections the journal has when it begins."""
+    agent, outside = Agent(queue="q"), weakref.ref(ledger)
+
+    @agent.task()
+    async def child(takes_s: float) -> str:
+        await asyncio.sleep(takes_s)
+        return "x" * size
+
+    async def look(client: Client, task_id: str) -> None:
+        entries = await client.journal.read(task_id)
+        outside().append(sum(" outcome " in one.key for one in entries))
+
+    @agent.task(**options)
+    async def run(ctx: Context) -> int:
+        for takes_s in 0, 0, 0.05:
+            await ctx.call(child, takes_s)
+            await ctx.step(look, ctx.client, ctx.task_id)
+        await ctx.call(child, 0)
+        await ctx.once(look, ctx.client, ctx.task_id, key="look")
+        return len(await ctx.call(child, 0) + await ctx.call(child, 0.05))
+
+    async def scenario(cluster: LocalCluster) -> None:
+        cluster.work(agent)
+        handle = await run.submit()
+        assert await handle.result() == 2 * size
+        assert (await cluster.client.queues.get("q")).submitted_total == 7
+        entries = await cluster.client.journal.read(handle.task_id)
+        assert sum(" outcome " in one.key for one in entries) == 6
+
+    return scenario
+
+
+@pytest.mark.parametrize(
+    ("size", "options", "collected"),
+    [
+        (1, {}, [0, 1, 2, 4]),
+        (10_000, {}, [1, 2, 3, 4]),
+        (1, {"max_lost_leases": 1}, [0, 1, 3, 4]),  # a loss during a live wait is not counted
+    ],
+)
+async def test_a_step_may_begin_before_a_child_is_collected(size, options, collected):
+    ledger = Log()
+    async with checked_cluster(keep_alive=True) as cluster:
+        await delegation(ledger, size, **options)(cluster)
+    assert ledger == collected
 
 
 async def test_a_late_hint_does_not_deliver_a_signal_again(monkeypatch):
