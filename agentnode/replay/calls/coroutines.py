@@ -447,7 +447,8 @@ class DurableCall:
         is_plain = not (was_cancelled or changes or self._call.perform or self._call.node)
         is_plain = is_plain and run.branches.alone and self._files is None
         if self._is_durable and is_plain and run.order.is_free and run.journal.can_defer:
-            run.journal.defer_briefly([item])
+            run.journal.defer([item])
+            run.journal.send_deferred_soon()
             self._succeeded(run.journal.place(item, None))
             return value
         if is_plain and run.journal.is_idle:

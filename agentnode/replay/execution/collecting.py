@@ -33,7 +33,7 @@ from coord.core.base.levels import BATCHED_CHILDREN_LEVEL
 
 _BATCH: Final = 250  # children, whose waits and outcomes fill one write
 _QUICK_MS: Final = 20  # about the time that those writes take
-_EARLY_BYTES: Final = 4_096  # a full journal could reject a larger result, and take the next entry
+_EARLY_BYTES: Final = 4 * 1024 * 1024  # a quarter of what a journal holds
 _TASK_SIGNAL: Final = "$task:"
 
 
@@ -68,7 +68,7 @@ class Collector:
         self._history, self._order = history, order
         self._results: dict[str, bytes | None] = {}  # None: it must be collected by itself
         self.expects_quick_child = False
-        self.early_child = ""  # the last one of `end_early`
+        self.early_child = ""  # the child whose wait `end_early` has last ended
         self.submitted_s = -math.inf  # when the last child was submitted
 
     def accepts(self, due: Due) -> bool:
@@ -127,13 +127,14 @@ class Collector:
         self._journal.defer(items)
         return ends
 
-    def end_early(self, due: Due) -> Recorded | None:
-        """End the only wait without waiting for a write, unless its result is large."""
+    def end_early(self, due: Due, observed_bytes: int) -> Recorded | None:
+        """End the only wait without waiting for a write, unless the run's outcomes are large. A
+        nearly full journal could reject the result, and accept a smaller entry after it."""
         result = self._results.get(due.child)
-        if result is None or len(result) > _EARLY_BYTES:
+        if result is None or observed_bytes + len(result) > _EARLY_BYTES:
             return None
         (end,) = self.end_waits([due])
-        self._journal.defer_briefly(())
+        self._journal.send_deferred_soon()
         self.early_child = due.child
         return end
 

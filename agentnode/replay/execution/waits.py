@@ -362,7 +362,8 @@ class Waits:
             return list(self._pending) != [wait]
         await self._flush()
         is_only = may_stay and list(self._pending) == [wait] and not self.cancelling
-        if is_only and self._may_continue_early(wait) and (end := collector.end_early(due)):
+        is_early = is_only and self._may_continue_early(wait)
+        if is_early and (end := collector.end_early(due, self._handler.observed_bytes)):
             self._end(wait, end)
         else:
             await self._end_collected(lambda: [(wait, due.signal)] * (wait in self._pending))
@@ -664,7 +665,8 @@ class Waits:
         else:
             return
         if name.isascii() and not name.startswith("$"):
-            journal.defer_briefly([item := JournalWrite(state, wait.slot.key, name.encode())])
+            journal.defer([item := JournalWrite(state, wait.slot.key, name.encode())])
+            journal.send_deferred_soon()
             position, entry = journal.place(item, None).recorded
             number = live.journal_length + 1  # at least, so it is not an earlier run's entry
             entry = entry._replace(number=number, outcome=value, outcome_bytes=len(value))

@@ -64,7 +64,7 @@ class Journal:
         self._queue: deque[tuple[Sequence[JournalWrite], OnWritten]] = deque()
         self._deferred: list[JournalWrite] = []  # they precede the queue
         self._sender: asyncio.Task[None] | None = None
-        self.send_timer: asyncio.TimerHandle | None = None  # until a `defer_briefly` is written
+        self.send_timer: asyncio.TimerHandle | None = None  # of `send_deferred_soon`
         self._lock = asyncio.Lock()
         self._kept: set[asyncio.Task[None]] = set()
         left = held.claim.handover
@@ -132,14 +132,13 @@ class Journal:
         if self._deferred and self._sender is None:
             self._sender = self.start(self._send_all())
 
-    def defer_briefly(self, items: Sequence[JournalWrite]) -> None:
-        """Do the same as `defer`, but send the items by themselves unless a write follows soon."""
-        self._deferred += items
+    def send_deferred_soon(self) -> None:
+        """Do the same after a moment, unless another write has taken the items by then."""
         if self.send_timer is None:
             self.send_timer = asyncio.get_running_loop().call_later(_BRIEFLY_S, self.send_deferred)
 
     async def write_briefly_deferred(self) -> None:
-        """Return when the items of `defer_briefly`, if any, have been written."""
+        """Return when the items of `send_deferred_soon`, if any, have been written."""
         if self.send_timer is not None:
             self.send_deferred()
             await self.drained()

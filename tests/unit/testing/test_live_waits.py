@@ -8,6 +8,7 @@ import pytest
 
 from agentnode import Agent, Context, TaskContext, WaitTimeoutError
 from agentnode.base import live_waits
+from agentnode.replay.execution import collecting
 from coord.client import Client, TaskState
 from coord.testing import LocalCluster, explore
 from tests.support.deployments import checked_cluster
@@ -477,11 +478,12 @@ def delegation(ledger: Log, size: int = 1, **options):
     ("size", "options", "collected"),
     [
         (1, {}, [0, 1, 2, 4]),
-        (10_000, {}, [1, 2, 3, 4]),
+        (10_000, {}, [0, 2, 3, 4]),  # the journal could be nearly full
         (1, {"max_lost_leases": 1}, [0, 1, 3, 4]),  # a loss during a live wait is not counted
     ],
 )
-async def test_a_step_may_begin_before_a_child_is_collected(size, options, collected):
+async def test_a_step_may_begin_before_a_child_is_collected(size, options, collected, monkeypatch):
+    monkeypatch.setattr(collecting, "_EARLY_BYTES", 15_000)
     ledger = Log()
     async with checked_cluster(keep_alive=True) as cluster:
         await delegation(ledger, size, **options)(cluster)
