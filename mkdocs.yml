@@ -198,7 +198,6 @@ nav:
       - Internals:
           - internals/decisions.md
           - internals/layers.md
-          - internals/tables.md
           - internals/lifecycle.md
           - internals/replication.md
           - internals/raft-safety.md
