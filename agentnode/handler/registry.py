@@ -204,6 +204,15 @@ class RegistryForm:
         return ValueType(annotation_of(annotated(self._function), names[0]))
 
 
+class _Workflow(Protocol):
+    """A function with `@agent.workflow()`, which builds its definition on first use."""
+
+    @property
+    def definition(self) -> object: ...
+
+    def _discard_graph(self) -> None: ...
+
+
 class Registry:
     """A worker's handlers, by task type. See `Agent` for `version` and `on_change`."""
 
@@ -223,8 +232,7 @@ class Registry:
         self._events_topic = ""  # likewise
         self._queue = ""  # likewise
         self._entry = ""  # the module from which a command has loaded it
-        # The agent's workflows by name, each with a function that discards its cached graph.
-        self._workflows: dict[str, Callable[[], None]] = {}
+        self._workflows: dict[str, _Workflow] = {}  # of the agent, by name
         self._budgets: dict[str, LimitBudget | None] = {}  # of those workflows
         self._declarations = Declarations()
         self._owners = Owners(self, is_versioned=bool(self.version))
@@ -301,13 +309,13 @@ class Registry:
         self._by_type |= dict.fromkeys(names, handler)
         self._declared("task", handler.name, handler.name)
 
-    def _add_workflow(self, name: str, discard_graph: Callable[[], None]) -> None:
+    def _add_workflow(self, name: str, workflow: _Workflow) -> None:
         if name in self._workflows and not self._declarations.is_taken("workflow", name):
             self._withdraw("workflow", name)
             self._declared("workflow", name, name)
         else:  # workers need not know of a new workflow
             self._declarations.add("workflow", name, name)
-        self._workflows[name] = discard_graph
+        self._workflows[name] = workflow
 
     def _declared(self, kind: str, name: Hashable, function: str) -> None:
         self._declarations.add(kind, name, function)
@@ -325,8 +333,8 @@ class Registry:
         for table, key in self._declarations.pop_decorators(kind, name):
             tables.get(table, {}).pop(key, None)
         self._owners.withdraw(name)
-        for discard_graph in self._workflows.values():
-            discard_graph()
+        for workflow in self._workflows.values():
+            workflow._discard_graph()
 
     def find(self, task_type: str, queue: str) -> Handler | None:
         """Return the handler for a task type. A task without a type uses the handler named after

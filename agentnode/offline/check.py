@@ -37,6 +37,7 @@ from coord.common.causes import ReturnCause
 from coord.common.released_messages import shown_reason
 from coord.pb.mailbox_pb2 import ListMailboxesRequest
 from coord.pb.task_pb2 import TaskInfo
+from coord.workflow.problems import DefinitionError
 
 DEFAULT_TIMEOUT_S: Final = 30.0
 _CONCURRENT_RUNS: Final = 32
@@ -153,6 +154,7 @@ class Check:
         await _run_all(self._jobs(), show_progress)
         for release in self._deferred:
             await self._check_in_release(release, show_progress)
+        self._check_workflows()
         return self.report
 
     async def run_as_release(
@@ -220,6 +222,20 @@ class Check:
                 report.errors.append(f"{one.place}: a run stops here: {one.text}")
             else:
                 report.warnings.append(f"{one.place}: a run may stop here: {one.text}")
+
+    def _check_workflows(self) -> None:
+        """Build each definition. Otherwise, only the first start would reveal its mistakes."""
+        for name, workflow in [*self.registry._workflows.items()]:
+            try:
+                _ = workflow.definition
+            except DefinitionError as error:
+                subject = f"workflow {name!r} cannot start"
+                self.report.errors += [f"{subject}: {one}" for one in error.problems]
+            except Exception as error:  # it may need something that only its submitter has
+                self.report.warnings.append(
+                    f"workflow {name!r} may not start, because its function raised"
+                    f" {type(error).__name__}: {error}"
+                )
 
     async def _check_owners(self) -> bool:
         """Return whether a declaration may be moving to another queue."""

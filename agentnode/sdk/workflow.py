@@ -122,7 +122,7 @@ class WorkflowFunction(Generic[P, R]):
         # The first start compiles the definition on an event loop, where this import is too slow.
         import_module("coord.workflow.schemas")
         if registry is not None:
-            registry._add_workflow(name, self._discard_graph)
+            registry._add_workflow(name, self)
             registry._budgets[name] = None if budget is None else budget._limit
 
     def _discard_graph(self) -> None:
