@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from coord.common.gating import APPROVED, Outline, ignored_decision_text, ignored_decisions
 from coord.pb import workflow_pb2 as pb
@@ -23,6 +23,15 @@ def decision_problems(
         Problem(ignored_decision_text(node, one, python_fact(one)), ("nodes", node, "after"))
         for node, one in ignored_decisions(map(_outline, definition.nodes))
     ]
+
+
+def ignoring_nodes(
+    definition: pb.WorkflowDefinition, approvals: Collection[str]
+) -> list[tuple[str, str]]:
+    """Return each node that ignores the decision of one of `approvals`, with that approval. Those
+    may include child workflows, which only a caller that has their definitions can recognize."""
+    nodes = (_outline(one)._replace(is_approval=one.name in approvals) for one in definition.nodes)
+    return [*ignored_decisions(nodes)] if approvals else []
 
 
 def reject_unless_spared(problems: list[Problem]) -> list[Problem]:

@@ -30,6 +30,7 @@ lazy from coord.client import Client
 lazy from coord.client.auth_types import TokenInfo, User
 lazy from coord.client.diagnosis.attention import count_attention
 lazy from coord.client.diagnosis.split_brain import compare_histories
+lazy from coord.client.diagnosis.ungated import ungated_definitions
 lazy from coord.client.diagnosis.unserved import unserved_runs
 lazy from coord.client.owned.unowned import unowned_data
 lazy from coord.client.tasks.parked import count_parked
@@ -46,7 +47,7 @@ T = TypeVar("T")
 _NODE_TIMEOUT_MS: Final = 3_000  # a member's address may be unreachable from this machine
 
 # These checks never fail --strict, on which deploys rely, because the cluster itself is healthy.
-_NOT_FAULTS: Final = ("objects", "runs", "undeclared", "budgets", "roles")
+_NOT_FAULTS: Final = ("objects", "runs", "undeclared", "budgets", "roles", "approvals")
 _MAX_TOPICS: Final = 10_000
 
 _NO_LEADER: Final = Missing("the cluster has no leader", "Run this again once it has one.")
@@ -66,18 +67,18 @@ async def doctor(
             "--strict",
             help="Also exit with 1 on warnings and skipped checks. The checks of tokens and of "
             "split brain are exempt if you lack permission to run them. The checks of object "
-            "counts, of roles, of soft budgets, of dead or parked runs and of held mailboxes are "
-            "always exempt.",
+            "counts, of roles, of soft budgets, of approvals, of dead or parked runs and of held "
+            "mailboxes are always exempt.",
         ),
     ] = False,
 ) -> None:
     """Check the cluster's health, and suggest a remedy for each finding.
 
     Checks quorum, split brain, alarms, disks, clocks, network delay, the leader's load, versions,
-    certificates, tokens, quotas, object counts, backups, schedules, budgets, cleanups, pinned runs,
-    dead and parked runs, held mailboxes, the hold after a restore, and data that no declaration
-    owns. Works without a leader. Exits with 1 if it finds a problem, and with 3 if no node
-    responds."""
+    certificates, tokens, quotas, object counts, backups, schedules, budgets, workflows' approvals,
+    cleanups, pinned runs, dead and parked runs, held mailboxes, the hold after a restore, and data
+    that no declaration owns. Works without a leader. Exits with 1 if it finds a problem, and with 3
+    if no node responds."""
     try:
         async with cli.client() as client:
             evidence = await _collect(client, cli)
@@ -140,6 +141,9 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
             runs_with_stalled_cleanups(client, STALLED_CLEANUP_MS, MAX_STALLED)
         )
         evidence.limits = await _or_missing(client.limits.list())
+        schedules = () if isinstance(evidence.schedules, Missing) else evidence.schedules
+        scheduled = [(one.name, one.definition) for one in schedules if one.definition]
+        evidence.ungated = await _or_missing(ungated_definitions(client, scheduled))
         evidence.unserved = await _or_missing(unserved_runs(client))
         evidence.parked = await _or_missing(count_parked(client))
         counts = await _or_missing(count_attention(client))
@@ -152,6 +156,7 @@ async def _collect(client: Client, cli: Remote) -> Evidence:
         evidence.level = evidence.queues = evidence.namespace = evidence.unowned = _NO_LEADER
         evidence.tokens = evidence.schedules = evidence.stalled = evidence.unserved = _NO_LEADER
         evidence.counts = evidence.limits = evidence.parked = evidence.partial = _NO_LEADER
+        evidence.ungated = _NO_LEADER
     evidence.nodes, evidence.comparison = await asyncio.gather(diagnosing, comparing)
     return evidence
 

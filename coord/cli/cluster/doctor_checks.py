@@ -30,6 +30,7 @@ lazy from coord.client.cluster_types import (
     ObjectCount,
 )
 lazy from coord.client.diagnosis.split_brain import Comparison
+lazy from coord.client.diagnosis.ungated import Ungated
 lazy from coord.client.diagnosis.unserved import Unserved
 lazy from coord.client.schedules.types import Schedule
 lazy from coord.client.scheduling_types import LimitBudget, LimitInfo
@@ -136,6 +137,7 @@ class Evidence:
     schedules: Sequence[Schedule] | Missing = ()  # at most MAX_SCHEDULES
     limits: Sequence[LimitInfo] | Missing = ()
     stalled: Sequence[str] | Missing = ()  # dead runs whose cleanups wait; at most MAX_STALLED
+    ungated: Sequence[Ungated] | Missing = ()
     unserved: Sequence[Unserved] | Missing = ()
     parked: ParkedCounts | Missing = field(default_factory=lambda: ParkedCounts(Counter(), True))
     held: int = 0  # mailboxes
@@ -877,6 +879,18 @@ def _is_stuck(schedule: Schedule, now_ms: int) -> bool:
         return False
 
 
+def _approvals(evidence: Evidence) -> Iterator[Result]:
+    if isinstance(ungated := evidence.ungated, Missing):
+        yield _skipped("approvals of workflows", ungated)
+        return
+    for one in ungated[:_MAX_SHOWN]:
+        yield Result(Status.WARNING, one.message, one.advice)
+    if (more := len(ungated) - _MAX_SHOWN) > 0:
+        message = f"ignoring a decision as well: {counted(more, 'definition')}"
+        yield Result(Status.WARNING, message, "Correct those above, and run this again.")
+    yield Result(Status.OK, "no workflow ignores a decision")
+
+
 def _cleanups(evidence: Evidence) -> Iterator[Result]:
     if isinstance(evidence.stalled, Missing):
         yield _skipped("cleanups", evidence.stalled)
@@ -970,6 +984,7 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "schedules": _schedules,
     "undeclared": _undeclared,
     "budgets": _budgets,
+    "approvals": _approvals,
     "cleanups": _cleanups,
     "releases": _releases,
     "runs": _runs,

@@ -24,6 +24,7 @@ from coord.client.cluster_types import (
     ResourceUsage,
 )
 from coord.client.diagnosis.split_brain import Comparison, History
+from coord.client.diagnosis.ungated import Ungated
 from coord.client.diagnosis.unserved import Unserved
 from coord.client.scheduling_types import LimitBudget, LimitInfo
 from coord.client.tasks.parked import ParkedCounts
@@ -183,6 +184,7 @@ FAULTS = [
             users=[User("ann", (Binding("worker"), Binding("reader", "red")), False, False, 1, 1)],
         ),
     ),
+    ("approvals", WARNING, "node 'pay' also runs", evidence(ungated=[Ungated("w", "pay", "ok")])),
     ("budgets", WARNING, "'usd' is soft", evidence(limits=[SOFT_BUDGET])),
     ("undeclared", WARNING, "'s' is paused", evidence(schedules=[schedule(0, retired_by="2")])),
     (
@@ -413,6 +415,8 @@ def answering(cli: Cli, given: Evidence) -> None:
         "queues.task_types": [],
         "schedules.list": [],
         "limits.list": [],
+        "workflows.list": [],
+        "workflows.list_definitions": [],
         "tasks.search": SimpleNamespace(tasks=[], next_before=""),
         "core.read": task_pb2.ListTasksResponse(),
         "auth.list_users": [],
