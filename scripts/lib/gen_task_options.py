@@ -121,7 +121,7 @@ class StoredOptions(NamedTuple):
     """The options that a task stores, with defaults filled in. Equal ones share one object."""
 
     {stored_fields}
-    debounce_user: int = 0  # the revision that created the submitter of a debounced task
+    debounce_user: int = 0  # see `coord.core.tasks.lifecycle.debouncing`
     early: int = 0  # see `coord.core.tasks.declared.early`
     explicit_retry: int = 0  # see `coord.core.tasks.retry_policy`
     {later_fields}

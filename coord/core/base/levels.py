@@ -348,6 +348,8 @@ BACKUP_POLICY_LEVEL: Final = 15
 """The cluster records that its backups are on and encrypted, and where its nodes run."""
 CACHE_SCOPES_LEVEL: Final = 15
 """A cached result belongs to its function's source, and to the baggage if that was read."""
+TENANT_LABEL_LEVEL: Final = 15
+"""Tasks with different `tenant` labels share no cached result and no debounced burst."""
 COMPUTED_OPTIONS_LEVEL: Final = 15
 """A task that is submitted by name must set the declared options that only code can compute."""
 LASTING_KEYS_LEVEL: Final = 15

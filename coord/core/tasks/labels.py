@@ -16,6 +16,9 @@ EXIT_LABEL: Final = "coord/exit_state"  # of a cleanup: the state in which its r
 IDENTITY_LABELS: Final = frozenset({SCHEDULE_LABEL, DUE_LABEL, MAILBOX_LABEL, FORK_LABEL})
 """Children do not inherit these, because a child is not that agent, fork or scheduled run."""
 
+TENANT_LABEL: Final = "tenant"
+"""Set by applications. Tasks with different values share no cached result and no burst."""
+
 EVENT_LABEL: Final = "coord/event"
 """The header of a queue's event, and the label of the runs that it starts: see
 `coord.core.events.publishing`."""

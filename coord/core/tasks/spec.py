@@ -87,7 +87,7 @@ class StoredOptions(NamedTuple):
     cache_ms: int = 0
     debounce_ms: int = 0
     debounce_max_wait_ms: int = 0
-    debounce_user: int = 0  # the revision that created the submitter of a debounced task
+    debounce_user: int = 0  # see `coord.core.tasks.lifecycle.debouncing`
     early: int = 0  # see `coord.core.tasks.declared.early`
     explicit_retry: int = 0  # see `coord.core.tasks.retry_policy`
     clean_up_after_ms: int = 0

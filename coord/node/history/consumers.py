@@ -12,6 +12,7 @@ from typing import Final
 
 from coord.core.history.state import term
 from coord.core.state import State
+from coord.core.tasks.labels import TENANT_LABEL
 from coord.core.tasks.records import Task
 from coord.core.workflows.state.tables import flow_tables
 from coord.node.history.records import TASK, WORKFLOW
@@ -25,7 +26,6 @@ PART: Final = 10
 UNKNOWN: Final = "0" * PART
 """The path of the stored records that name no consumer."""
 
-_TENANT_LABEL: Final = "tenant"
 _MAX_DEPTH: Final = 100
 _SMALL: Final = 16  # a consumer with less than this fraction of the history is never singled out
 _SIMILAR: Final = 0.75
@@ -35,7 +35,7 @@ def tenant_of(task: Task) -> str:
     """Return the fairness key of a task, or else its label `tenant`."""
     if task.needs is not None and task.needs.fairness_key:
         return task.needs.fairness_key
-    return dict(task.labels).get(_TENANT_LABEL, "") if task.labels else ""
+    return dict(task.labels).get(TENANT_LABEL, "") if task.labels else ""
 
 
 def term_of_task(state: State, task: Task) -> str:
@@ -58,7 +58,7 @@ def term_of_run(state: State, serial: int) -> str:
             around = 0 if task.flow is None else task.flow.workflow
         elif (workflow := flows.workflows.get(serial)) is not None:
             name, around = flows.stored(workflow).definition.name, workflow.parent[0]
-            tenant = workflow.fairness_key or dict(workflow.attributes).get(_TENANT_LABEL, "")
+            tenant = workflow.fairness_key or dict(workflow.attributes).get(TENANT_LABEL, "")
             found = _term(workflow.name[0], name, WORKFLOW, str(tenant))
         else:
             break

@@ -6,6 +6,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.values import key_of
+from coord.core.tasks.cache.state import without_tenant
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.records import Task
 
@@ -28,7 +29,8 @@ def predates_clear(queue: Queue, task: Task) -> bool:
     if not queue.cache_clears:
         return False
     started = task.token if task.last_attempt is None else task.serial
-    scopes = (_WHOLE_QUEUE, _scope(task.type, b""), _scope(task.type, task.cache_key))
+    arguments = without_tenant(task.cache_key)
+    scopes = (_WHOLE_QUEUE, _scope(task.type, b""), _scope(task.type, arguments))
     return bool([at for scope, at in queue.cache_clears if at > started and scope in scopes])
 
 

@@ -162,7 +162,7 @@ def span_of(queue: Name, kind: str | None = None, digest: bytes = b"") -> tuple[
 
 
 def span_with_baggage(queue: Name, kind: str | None, digest: bytes) -> tuple[EntryKey, EntryKey]:
-    """Return the same as `span_of`, but include a call's entries for any baggage."""
+    """Return the same as `span_of`, but include a call's entries for any tenant and baggage."""
     low, high = span_of(queue, kind, digest)
     return low, (*high[:3], digest + b"\xff", "") if digest else high
 

@@ -15,6 +15,7 @@ from coord.core.base.levels import (
     CACHE_SHARING_LEVEL,
     KEY_BEFORE_CACHE_LEVEL,
     PINS_LEVEL,
+    TENANT_LABEL_LEVEL,
 )
 from coord.core.base.values import Ref, Value, key_of
 from coord.core.blobs.attaching import RESULT
@@ -31,8 +32,9 @@ from coord.core.tasks.cache.state import (
     candidate_key,
     takes_turns,
     turn_key,
+    with_tenant,
 )
-from coord.core.tasks.labels import DUE_LABEL
+from coord.core.tasks.labels import DUE_LABEL, TENANT_LABEL
 from coord.core.tasks.lifecycle.ending import enter_finished
 from coord.core.tasks.pinning import late_lineage, stays_unpinned
 from coord.core.tasks.queues.records import Queue
@@ -61,9 +63,12 @@ def look_up(
         task.cache_key = digest_of_payload(task.payload)
     else:
         task.cache_key = tables.flows.digest_of_input(ctx, task)
-    due = dict(task.labels).get(DUE_LABEL) if task.labels else None
+    labels = dict(task.labels)
+    due = labels.get(DUE_LABEL)
     if task.cache_key and due is not None:  # an implicit argument: `ctx.due_time`
         task.cache_key = b"s" + key_of(task.cache_key + due.encode())
+    if task.cache_key and ctx.level >= TENANT_LABEL_LEVEL and (tenant := labels.get(TENANT_LABEL)):
+        task.cache_key = with_tenant(task.cache_key, tenant)
     if not task.cache_key or task.options.delay_ms or task.options.not_before_unix_ms:
         return False
     key = None if later else _find(ctx, tables, task)

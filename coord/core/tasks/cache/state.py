@@ -14,7 +14,7 @@ from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.sizes import labels_size
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.base.timers import Timers
-from coord.core.base.values import Value, size_of
+from coord.core.base.values import KEY_BYTES, Value, key_of, size_of
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.records import Task
 
@@ -24,9 +24,12 @@ _ENTRY_BYTES: Final = 900
 _PART_BYTES: Final = 150  # of a fact or an item
 ONE_TASK: Final = b""  # in place of a digest, in a job for a single candidate
 _TURN_PREFIX: Final = "cache:"
+_ARGUMENTS_BYTES: Final = 1 + KEY_BYTES  # of a digest of arguments: a letter and a hash
+_TENANT_MARK: Final = b"t"
 
 Call = tuple[str, str, str, bytes]
-"""What makes tasks equal: their namespace, queue and type, and the digest of their arguments."""
+"""What makes tasks equal: their namespace, queue and type, and the digest of their arguments and
+tenant."""
 
 EntryKey = tuple[str, str, str, bytes, str]
 """A `Call`, and the version of the application that produced the result."""
@@ -104,6 +107,16 @@ def _job_of(task: Task) -> Call:
     return (task.queue[0], task.queue[1], str(task.serial), ONE_TASK)
 
 
+def with_tenant(digest: bytes, tenant: str) -> bytes:
+    """Extend a digest of arguments. It remains a prefix, so clearing it covers all tenants."""
+    return digest + _TENANT_MARK + key_of(tenant.encode())
+
+
+def without_tenant(digest: bytes) -> bytes:
+    """Return the digest of the arguments alone."""
+    return digest[:_ARGUMENTS_BYTES]
+
+
 def call_of(task: Task) -> Call:
     """Return what equal tasks have in common."""
     return (task.queue[0], task.queue[1], task.type, task.cache_key)
@@ -116,7 +129,8 @@ def candidate_key(task: Task) -> CandidateKey:
 
 def turn_key(task: Task) -> str:
     """Return the concurrency key with which equal tasks run one at a time."""
-    return f"{_TURN_PREFIX}{task.type[:64]}:{task.cache_key[:8].hex()}"
+    arguments, tenant = task.cache_key[:8], task.cache_key[_ARGUMENTS_BYTES:][:8]
+    return f"{_TURN_PREFIX}{task.type[:64]}:{(arguments + tenant).hex()}"
 
 
 def takes_turns(task: Task) -> bool:

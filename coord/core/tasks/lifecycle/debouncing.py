@@ -1,7 +1,8 @@
 """Debounce: a new task waits for a quiet period, and supersedes those of its burst that still wait.
 
-A *burst* is the unclaimed, debounced tasks with one concurrency key, type, tenant and user. A task
-stores what is left of the burst's maximum wait, so its successor needs no other state."""
+A *burst* is the unclaimed, debounced tasks with one concurrency key, type, fairness key, user and
+`tenant` label. A task stores what is left of the burst's maximum wait, so its successor needs no
+other state."""
 
 from __future__ import annotations
 
@@ -9,7 +10,10 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.levels import TENANT_LABEL_LEVEL
+from coord.core.base.values import key_of
 from coord.core.tasks.causes import Cause, note_cause
+from coord.core.tasks.labels import TENANT_LABEL
 from coord.core.tasks.lifecycle.ending import cancel
 from coord.core.tasks.queues.indexes import burst_name
 from coord.core.tasks.queues.records import Queue
@@ -26,7 +30,7 @@ def join_burst(
     due stays, or steady submits would keep sending the work to the back of a busy queue. A task
     that has received a signal stays too, because the signal would be lost with it."""
     assert task.needs is not None
-    user = task.options.debounce_user if ctx.caller is None else ctx.caller.since
+    user = _submitter_of(ctx, task)
     burst = queue.keyed.bursts.get(burst_name(task.type, task.needs, user), ())
     older = [one for one in islice(burst, at_most + 1) if one < task.serial]
     older = [one for one in older if not tables.tasks[one].journal_size]
@@ -43,6 +47,16 @@ def join_burst(
         delay_ms=delay_ms, debounce_max_wait_ms=left_ms, debounce_user=user
     )
     return older
+
+
+def _submitter_of(ctx: Context, task: Task) -> int:
+    """Return the number that separates the bursts of users, and of the tenants that one user
+    submits for: the revision that created the user, or a 63-bit hash of it and the tenant."""
+    user = task.options.debounce_user if ctx.caller is None else ctx.caller.since
+    tenant = dict(task.labels).get(TENANT_LABEL) if ctx.level >= TENANT_LABEL_LEVEL else None
+    if not tenant:
+        return user
+    return int.from_bytes(key_of(f"{user}/{tenant}".encode())[:8], "big") >> 1
 
 
 def supersede(ctx: Context, tables: TaskTables, queue: Queue, older: list[int], by: int) -> None:
