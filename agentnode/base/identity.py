@@ -87,6 +87,13 @@ def environment_for(target: Target | None) -> dict[str, str] | None:
     }
 
 
+def command_environment() -> dict[str, str]:
+    """Return the variables that a command inherits. The credentials and the release key are still
+    in the environment of a worker inside an application, or may have been loaded into it later."""
+    withheld = (*SECRET_VARIABLES, RELEASE_KEY_VARIABLE)
+    return {name: one for name, one in os.environ.items() if name not in withheld}
+
+
 def hand_over(process: Process, target: Target | None = None) -> None:
     """Give the credentials to a process of this worker, whose standard input is a pipe."""
     assert process.stdin is not None

@@ -14,6 +14,7 @@ from pydantic import SecretStr
 from pydantic_core import SchemaSerializer, core_schema
 
 from agentnode.base.durations import Duration, to_ms
+from agentnode.base.identity import command_environment
 from agentnode.base.masking import Masks, masked
 from agentnode.base.work.activity import current_work
 from agentnode.base.work.commands import Command
@@ -187,14 +188,22 @@ class Execution:
         return self._result(command)
 
     def _start(self) -> Command:
-        options: dict[str, Any] = {"cwd": self._cwd, "stdin": self._input}
+        options: dict[str, Any] = {
+            "cwd": self._cwd,
+            "stdin": self._input,
+            "timeout_s": self._timeout_s,
+        }
         try:
-            return Command(
-                self._run.held, self._words, env=self._env, timeout_s=self._timeout_s, **options
-            )
+            return Command(self._run.held, self._words, env=self._variables(), **options)
         except BaseException as error:
             error.__traceback__ = None  # error trackers would send the secrets in its frames
             raise
+
+    def _variables(self) -> Mapping[str, str] | None:
+        """Return the command's environment, or None for all of the worker's, as in 0.9.0."""
+        if self._env is not None or self._run.is_spared:
+            return self._env
+        return command_environment()
 
     def _result(self, command: Command) -> ExecResult:
         masks, is_spared = Masks(), self._run.is_spared

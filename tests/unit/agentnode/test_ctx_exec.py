@@ -104,6 +104,24 @@ def test_no_frame_of_an_error_shows_a_secret(failure, env, monkeypatch):
     assert [one.name for one in report.stack if "hunter2" in str(one.locals)] == []
 
 
+OWN_SECRETS = ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_RELEASE_KEY")
+
+
+@pytest.mark.parametrize("case", ["inherited", "given", "spared"])
+async def test_a_command_inherits_no_secret_of_coord(cluster, agent, monkeypatch, case):
+    @agent.task()
+    async def job(ctx: Context) -> list[str]:
+        env = dict(os.environ) if case == "given" else None
+        return (await ctx.exec("env | sed -n 's/=sesame$//p'", env=env)).stdout.split()
+
+    for name in *OWN_SECRETS, "OPENAI_API_KEY":
+        monkeypatch.setenv(name, "sesame")
+    with claiming_as_last_release() if case == "spared" else contextlib.nullcontext():
+        names = await run(cluster, agent, job)
+    assert set(names) == {"OPENAI_API_KEY", *(() if case == "inherited" else OWN_SECRETS)}
+    assert all(name in os.environ for name in OWN_SECRETS)  # the application still needs them
+
+
 async def inner() -> ExecResult:
     return await current_context().exec("echo inner | tee -a ledger")
 
