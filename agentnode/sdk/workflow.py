@@ -141,7 +141,7 @@ class WorkflowFunction(Generic[P, R]):
         for one in bundle.all:
             if one.warnings:  # it may have been built for a spared run
                 reject_unless_spared(
-                    decision_problems(one.definition, lambda name: f"{name}.approved")
+                    decision_problems(one.definition, lambda name: f"{name}.approved", one.needs)
                 )
         return bundle
 

@@ -481,7 +481,9 @@ class WorkflowBuilder:
         overridden = [one for node in self.nodes.values() for one in node._overridden()]
         found = [*overridden, *unknown_signals(definition)]
         self._check_certain(found)
-        found += reject_unless_spared(decision_problems(definition, self._decision_of))
+        found += reject_unless_spared(
+            decision_problems(definition, self._decision_of, self._children)
+        )
         for problem in found:
             self.warn(problem.message)
         return tuple(found)

@@ -1,11 +1,13 @@
-"""Finds the nodes of a definition that break the rule in `coord.common.gating`."""
+"""Finds the nodes of a definition that would run although an approval was not given."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from coord.common.gating import APPROVED, Outline, ignored_decision_text, ignored_decisions
 from coord.pb import workflow_pb2 as pb
+from coord.workflow.bundle import Bundle, needed_by
+from coord.workflow.bypasses import unguarded_timeouts, unseen_rejections
 from coord.workflow.conditions import comparisons
 from coord.workflow.lists import nodes_mapped
 from coord.workflow.problems import DefinitionError, Problem
@@ -13,16 +15,21 @@ from coord.workflow.sparing import is_caller_spared
 
 
 def decision_problems(
-    definition: pb.WorkflowDefinition, python_fact: Callable[[str], str] = lambda approval: ""
+    definition: pb.WorkflowDefinition,
+    python_fact: Callable[[str], str] = lambda approval: "",
+    children: Iterable[Bundle] = (),
 ) -> list[Problem]:
     """Return a problem for each node of a valid definition that ignores an approval's decision.
     `python_fact` returns the Python expression for a decision, if the definition is in Python."""
+    known = {one.digest: one.definition for one in needed_by(children)}
+    found = [*unseen_rejections(definition, known)] if known else []
     if not any(node.HasField("approve") for node in definition.nodes):
-        return []
-    return [
+        return found
+    found += [
         Problem(ignored_decision_text(node, one, python_fact(one)), ("nodes", node, "after"))
         for node, one in ignored_decisions(map(_outline, definition.nodes))
     ]
+    return [*found, *unguarded_timeouts(definition)]
 
 
 def reject_unless_spared(problems: list[Problem]) -> list[Problem]:

@@ -149,8 +149,11 @@ def _bundle(
     placed = [*document.problems, *problems, *found]
     if not placed:
         ignored, warnings = (
-            [replace(_with_mark(one, document), file=file) for one in find(definition)]
-            for find in (decision_problems, unknown_signals)
+            [replace(_with_mark(one, document), file=file) for one in some]
+            for some in (
+                decision_problems(definition, children=children),
+                unknown_signals(definition),
+            )
         )
         warnings += reject_unless_spared(ignored)
         return replace(Bundle.of(definition, children), warnings=tuple(warnings))

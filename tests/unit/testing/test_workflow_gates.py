@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,8 +15,9 @@ from coord.client import FailedPreconditionError, InvalidArgumentError, Workflow
 from coord.testing import LocalCluster
 from coord.workflow.builder import WorkflowBuilder
 from coord.workflow.compiling import compiled
-from coord.workflow.files import read_text
+from coord.workflow.files import read_file, read_text
 from coord.workflow.problems import DefinitionError
+from coord.workflow.sparing import acting_for
 from tests.support.strict import claiming_as_last_release
 
 agent = Agent(queue="q")
@@ -23,6 +26,10 @@ agent = Agent(queue="q")
 @agent.task()
 async def pay(what: Any = "paid") -> Any:
     return what
+
+
+@agent.task()
+async def ship() -> None: ...
 
 
 @agent.task()
@@ -299,3 +306,124 @@ async def test_only_the_earlier_rounds_of_a_loop_may_lack_a_fact(
     found = (await handle.info()).node("loop")
     assert (str(found.state), found.iteration) == outcome[:2]
     assert outcome[2] in found.error
+
+
+def gated_child() -> Any:
+    return pay.node().when(approve("boss").approved)
+
+
+def child_with_two_ends() -> None:
+    boss = approve("boss")
+    pay.node().when(boss.approved)
+    pay.node("declined").when(~boss.approved)
+
+
+def child_with_a_later_output() -> Any:
+    return pay.node(gated_child())
+
+
+def child_of_a_child() -> Any:
+    return flow_of(gated_child, "inner").node()
+
+
+@pytest.mark.parametrize(
+    "child", [gated_child, child_with_two_ends, child_with_a_later_output, child_of_a_child]
+)
+@pytest.mark.parametrize("task", [pay, ship, flow_of(lambda: pay.node(1), "deliver")])
+def test_a_node_cannot_ignore_a_rejection_inside_a_child(
+    child: Callable[[], Any], task: Any
+) -> None:
+    review = flow_of(child, "review")
+    with pytest.raises(DefinitionError, match=r"follows the child workflow 'review'.*'boss'"):
+        _ = flow_of(lambda: task.node().after(review.node())).definition
+
+
+def test_a_file_cannot_ignore_a_rejection_inside_an_included_file(tmp_path: Path) -> None:
+    parent = {"review": {"workflow": {"file": "review.json"}}, "ship": node("review", args=1)}
+    (tmp_path / "review.json").write_text(json.dumps(with_boss(DEPENDING["a yes"])))
+    (tmp_path / "order.json").write_text(json.dumps({"name": "order", "nodes": parent}))
+    with pytest.raises(DefinitionError, match="'ship' follows the child workflow 'review'"):
+        read_file(tmp_path / "order.json")
+
+
+def test_a_child_with_a_result_after_either_decision_may_be_followed() -> None:
+    review = flow_of(lambda: pay.node(approve("boss").approved), "review")
+    assert not flow_of(lambda: pay.node().after(review.node())).definition.warnings
+
+
+@pytest.mark.parametrize(
+    ("follow", "state"),
+    [
+        (lambda child: pay.node().named("last").after(child.done), "done"),
+        (lambda child: pay.node(child).named("last"), "failed"),
+        (lambda child: pay.node().named("last").after(child, pay.node(child)), "cancelled"),
+    ],
+)
+async def test_a_node_may_use_the_result_of_a_rejected_child_or_follow_any_outcome(
+    cluster: LocalCluster, follow: Callable[[Any], Any], state: str
+) -> None:
+    cluster.work(agent)
+    handle = await flow_of(lambda: follow(flow_of(gated_child, "review").node())).start(id="w")
+    await cluster.client.workflows.decide("w/review", "boss", approve=False)
+    await cluster.settle()
+    assert str((await handle.info()).node("last").state) == state
+
+
+def with_timeout(condition: Callable[[Any], Any], **options: Any) -> WorkflowFunction[..., Any]:
+    def flow() -> None:
+        boss = approve("boss", timeout=1_000, **options)
+        pay.node().after(boss.done).when(condition(boss.approved))
+
+    return flow_of(flow)
+
+
+def not_rejected(approved: Any) -> Any:
+    return ~(approved == False)  # noqa: E712
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        not_rejected,
+        lambda approved: approved | ~approved.present,
+        lambda approved: not_rejected(approved) & report.node({}).facts["large"],
+    ],
+)
+def test_a_timeout_cannot_pass_for_an_approval(condition: Callable[[Any], Any]) -> None:
+    with pytest.raises(DefinitionError, match="'pay' only excludes a rejection of 'boss'"):
+        _ = with_timeout(condition).definition
+
+
+@pytest.mark.parametrize(
+    ("condition", "on_timeout", "state"),
+    [
+        (not_rejected, "reject", "skipped"),
+        (not_rejected, "approve", "done"),
+        (lambda approved: approved, "fail", "skipped"),
+        (lambda approved: approved.present & not_rejected(approved), "fail", "skipped"),
+        (lambda approved: ~approved, "fail", "done"),
+        (lambda approved: ~approved.present, "fail", "done"),
+    ],
+)
+async def test_a_definition_may_say_what_a_timeout_means(
+    cluster: LocalCluster, condition: Callable[[Any], Any], on_timeout: str, state: str
+) -> None:
+    cluster.work(agent)
+    handle = await with_timeout(condition, on_timeout=on_timeout).start()
+    await cluster.client.workflows.wait(handle.workflow_id)
+    assert str((await handle.info()).node("pay").state) == state
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        lambda: pay.node().after(flow_of(gated_child, "review").node()),
+        with_timeout(not_rejected).function,
+    ],
+)
+def test_only_spared_code_may_bypass_an_approval(function: Callable[[], Any]) -> None:
+    flow = flow_of(function)
+    with acting_for(is_spared=True), pytest.warns(DefinitionWarning):
+        assert flow.definition.warnings
+    with pytest.raises(DefinitionError):
+        _ = flow.definition
