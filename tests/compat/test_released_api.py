@@ -22,7 +22,7 @@ from tests.compat.api_tool import Record
 from tests.support.old_build import LAST_RELEASE
 
 # Every run is strict, and `serve` parks edited runs. A budget is checked unless it is made soft.
-# The manual has never shown a `Handler`'s attributes.
+# `explore` tries every single fault. The manual has never shown a `Handler`'s attributes.
 INTENDED = [
     "agentnode.handler.registry:Handler: attributes lack strict",
     "agentnode.hosting.agent:Agent: the default of strict was False, is True",
@@ -30,6 +30,7 @@ INTENDED = [
     "agentnode.sdk.budgets:WorkflowBudget: the default of hard was False, is None",
     "agentnode.sdk.options:Concurrency: the default of strategy was 0, is None",
     "coord.client.scheduling_types:LimitBudget: the default of hard was False, is None",
+    "coord.testing.exploring.search:explore: the default of seconds was 30, is None",
 ]
 
 

@@ -29,7 +29,8 @@ class Progress:
     def show(self, stage: str) -> None:
         """Write a line, unless the last one is recent."""
         if self._lines.is_due:
-            used = f"{self._lines.elapsed_s:.0f} of {self._seconds:g} s"
+            limit = "" if self.is_over else f" of {self._seconds:g}"
+            used = f"{self._lines.elapsed_s:.0f}{limit} s"
             self._lines.write(f"explore: {self.schedules:,} schedules in {used}; {stage}")
 
 

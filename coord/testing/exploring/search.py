@@ -26,26 +26,30 @@ _RESET: Final = (
     " Do not let it depend on real time, sockets or unseeded random numbers"
 )
 _EARLIER_VISITS: Final = 3
+_DEFAULT_SECONDS: Final = 30
 
 
 async def explore(
     scenario: Callable[[LocalCluster], Awaitable[object]],
     *,
-    seconds: float | timedelta = 30,
+    seconds: float | timedelta | None = None,
     seed: int | str = 0,
     deploy: Agent | Registry | None = None,
     without: Iterable[str] = (),
 ) -> int:
-    """Run a scenario under each single fault and then under combinations, until it fails or
-    `seconds` of real time have passed. Returns the number of schedules that were tried.
+    """Run a scenario under each single fault and then under combinations, until it fails. Returns
+    the number of schedules that were tried.
+
+    By default, it tries every single fault, however long that takes, and combinations until 30
+    seconds have passed in all. `seconds` limits the real time of the whole search instead. If that
+    does not suffice for all single faults, there is a UserWarning.
 
     The scenario is the same as for `crash_everywhere`: it gets a new cluster for each run, and must
     reset the state that its handlers modify. `without` leaves out kinds of faults: "crash",
     "freeze", "lost_reply", "leader", "fail", "slow", "reorder", "delay", "date", "deploy" and
     "keep_alive", under which handlers stay alive through short waits. "warnings" ignores the SDK's
     warnings. `deploy` is an agent with new code, which replaces the scenario's workers at any
-    point. Progress goes to standard error every two seconds. If the time does not suffice for all
-    single faults, there is a UserWarning.
+    point. Progress goes to standard error every two seconds.
 
     Raises the scenario's error, or AssertionError for a replay that differs, a parked or stuck run,
     or a warning about unsafe code. The exception's notes list the fewest faults that cause it, and
@@ -59,9 +63,10 @@ async def explore(
     names = {**caller.f_globals, **caller.f_locals}
     number, schedule = from_text(seed) if isinstance(seed, str) else (seed, None)
     setup = _checked(scenario, number, deploy, without)
-    if not isinstance(seconds, int | float | timedelta) or not to_seconds(seconds) > 0:
+    limit = _DEFAULT_SECONDS if seconds is None else seconds
+    if not isinstance(limit, int | float | timedelta) or not to_seconds(limit) > 0:
         raise ValueError(f"seconds must be a number above 0, not {seconds!r}")
-    search = _Search(setup, report.Progress(to_seconds(seconds)))
+    search = _Search(setup, report.Progress(to_seconds(limit)), tries_all_singles=seconds is None)
     failed = await (search.run() if schedule is None else search.repeat(schedule))
     if failed is None or failed.error is None:
         return search.progress.schedules
@@ -92,9 +97,10 @@ def _checked(
 
 
 class _Search:
-    def __init__(self, setup: Setup, progress: report.Progress) -> None:
+    def __init__(self, setup: Setup, progress: report.Progress, *, tries_all_singles: bool) -> None:
         self.progress = progress
         self._setup = setup
+        self._tries_all_singles = tries_all_singles
         self._baseline: Trial | None = None
 
     async def run(self) -> Trial | None:
@@ -170,14 +176,14 @@ class _Search:
             if trial.error is not None:
                 return trial
             frontier.extend(trial)
-            if self.progress.is_over:
+            if self.progress.is_over and not (self._tries_all_singles and frontier.untried_singles):
                 break
             self.progress.show(frontier.stage)
         if frontier.untried_singles:
             # pytest discards the standard error of a test that passes, but lists its warnings.
             warnings.warn(
                 f"explore ran out of time after {frontier.stage}, so it may have missed a"
-                " failure. Raise seconds= to try them all",
+                " failure. Raise seconds= or omit it to try them all",
                 stacklevel=4,
             )
         return None

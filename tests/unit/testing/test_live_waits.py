@@ -340,7 +340,7 @@ async def test_a_live_run_survives_a_crash_at_every_point():
 
 @pytest.mark.slow
 async def test_explore_finds_nothing_in_a_run_with_every_kind_of_wait():
-    await explore(mixed())
+    await explore(mixed(), seconds=30)
 
 
 async def test_explore_repeats_a_run_with_live_handlers():

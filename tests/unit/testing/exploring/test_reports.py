@@ -9,6 +9,7 @@ import re
 import subprocess
 import sys
 import uuid
+import warnings
 from datetime import datetime
 
 import pytest
@@ -248,6 +249,17 @@ async def test_a_search_that_runs_out_of_time_warns_even_if_the_clock_is_frozen(
     with pytest.warns(UserWarning, match=r"after 1 of \d+ single faults.* Raise seconds=") as seen:
         assert await explore(planted.tolerates_one_repeat, seconds=1e-6) == 2
     assert __file__ in {one.filename for one in seen}
+
+
+@pytest.mark.slow
+async def test_by_default_a_slow_machine_still_tries_every_single_fault(monkeypatch):
+    monkeypatch.setattr("coord.testing.exploring.search._DEFAULT_SECONDS", 1e-6)
+    with pytest.raises(AssertionError, match="Repeat it with"):
+        await explore(payment_in_a_step, without=CRASHES_ONLY)
+    with warnings.catch_warnings():
+        warnings.filterwarnings("error", "explore ran out of time")
+        # It fails only under two crashes, and no time is left for combinations.
+        assert await explore(planted.tolerates_one_repeat, without=CRASHES_ONLY) > 2
 
 
 @pytest.mark.slow
