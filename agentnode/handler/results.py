@@ -28,6 +28,7 @@ from coord.client.serializer.doubts import doubt
 from coord.client.serializer.schemas import VIEW
 from coord.common.records import dataclass
 from coord.workflow.arguments import json_list
+from coord.workflow.sparing import is_caller_spared
 
 if TYPE_CHECKING:
     from coord.client.sync.by_hand.locks import LockGrant as BlockingGrant
@@ -77,8 +78,10 @@ class Results(Generic[T]):
         async for page in pages: ...
 
     Results that are too large to arrive with the task are fetched as you iterate. Tolerated
-    failures are omitted; see `indexed` and `missing`. A plain `for` loop also works, except in a
-    coroutine when results still have to be fetched (see `is_here`).
+    failures are omitted, so pair results with items through `indexed`, not `zip`. `len` raises
+    TypeError once a result is known to be missing: use `total`, or count what `all` returns. A
+    plain `for` loop also works, except in a coroutine when results still have to be fetched (see
+    `is_here`).
 
     None is a valid task result. It marks a missing result only in the constructor's `values`, which
     is meant for tests.
@@ -87,6 +90,7 @@ class Results(Generic[T]):
     def __init__(self, values: Iterable[T | None]) -> None:
         self._here: Sequence[T] | None = [_MISSING if one is None else one for one in values]
         self._count = len(self._here)
+        self._has_missing: bool | None = None  # None until the results have been checked
         self._fetch: Callable[[], AsyncIterator[T]] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
 
@@ -131,7 +135,24 @@ class Results(Generic[T]):
         return f"<{self._count} results>"
 
     def __len__(self) -> int:
-        """The number of results, including missing ones."""
+        """The number of results. Raises TypeError if it is known to differ from `total`."""
+        if self._has_missing is None and self._here is not None:
+            self._has_missing = any(one is _MISSING for one in self._here)
+        if self._has_missing and not is_caller_spared():
+            # `list` and `sorted` ask for the length too, and ignore only a TypeError.
+            raise TypeError(
+                f"len() of these results is ambiguous, because some of the {self._count} items have"
+                " failed and iteration skips them. Use `len(await results.all())` for the number of"
+                " results, or `results.total` for the number of items"
+            )
+        return self._count
+
+    def __bool__(self) -> bool:
+        return self._count > 0
+
+    @property
+    def total(self) -> int:
+        """The number of items, including those whose result is missing."""
         return self._count
 
     @property
@@ -164,6 +185,8 @@ class Results(Generic[T]):
         if self._here is None:
             assert self._fetch is not None
             async for one in self._fetch():
+                if one is _MISSING:
+                    self._has_missing = True
                 yield one
         for one in self._here or ():
             yield one

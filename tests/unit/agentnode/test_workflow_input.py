@@ -116,7 +116,7 @@ async def test_results_of_a_map_come_as_results() -> None:
         found = [page async for page in pages]
         assert found == [*pages] == await pages.all()
         assert pages.is_here
-        return [len(pages), found, await pages.missing()]
+        return [pages.total, found, await pages.missing()]
 
     part = place(several("pages", b"1", None, b"3"))
     assert await outcome(agent, part) == [3, [1, 3], [1]]

@@ -8,13 +8,25 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Context, Item, PermanentError, Result, Results, each, key, wait_for
+from agentnode import (
+    Agent,
+    Context,
+    Item,
+    PermanentError,
+    Result,
+    Results,
+    Retry,
+    each,
+    key,
+    wait_for,
+)
 from coord.client import WorkflowFailedError
 from coord.testing import LocalCluster
 from coord.workflow.compiling import compiled
 from coord.workflow.describing import definition_data
 from coord.workflow.files import read_text
 from coord.workflow.problems import DefinitionError
+from tests.support.strict import claiming_as_last_release
 
 agent = Agent(queue="q")
 
@@ -299,3 +311,36 @@ async def test_a_caller_gets_bytes_and_none_from_a_child(cluster: LocalCluster) 
     cluster.work(agent)
     cluster.work(own, name="own")
     assert await (await caller.submit()).result() == repr([b"\xff", None])
+
+
+@pytest.mark.parametrize("size", [1, 100_000], ids=["sent along", "fetched"])
+async def test_a_mean_cannot_count_tolerated_failures(cluster: LocalCluster, size: int) -> None:
+    grading, parents = Agent(), Agent(queue="parents")
+
+    @grading.task()
+    def grade(mark: int) -> tuple[int, str]:
+        if mark < 0:
+            raise PermanentError("no answer")
+        return mark, "x" * size
+
+    @grading.task(retry=Retry(1))
+    def mean(grades: Results[tuple[int, str]]) -> float:
+        return sum(mark for mark, _ in list(grades)) / len(grades) if grades else 0
+
+    @grading.workflow()
+    def exam(marks: list[int]) -> Any:
+        return mean.node(grade.map(marks, tolerate=0.5))
+
+    @parents.task()
+    async def parent(ctx: Context) -> Any:
+        return await ctx.call(exam, [2, -1, 4])
+
+    cluster.work(grading)
+    assert await (await exam.start([2, 4])).result() == 3
+    with pytest.raises(WorkflowFailedError, match=r"some of the 3 items.*`results.total`"):
+        await (await exam.start([2, -1, 4])).result()
+    with claiming_as_last_release():
+        cluster.work(parents)
+        spared = await parent.submit()
+        await cluster.settle()
+    assert await spared.result() == 2
