@@ -140,7 +140,7 @@ def _value(condition: pb.Condition, decisions: Decisions) -> bool | None:
         inner = _value(getattr(condition, "not"), decisions)
         return None if inner is None else not inner
     values = {_value(one, decisions) for one in getattr(condition, kind).of}
-    decisive = kind == "any"
+    decisive: bool = kind == "any"
     if decisive in values:
         return decisive
     return None if None in values else not decisive
@@ -156,5 +156,5 @@ def _compared(fact: pb.Condition.Fact, decisions: Decisions) -> bool | None:
         return None
     if fact.comparison == pb.COMPARISON_PRESENT:
         return True
-    is_equal: bool = decision == fact.value.flag
+    is_equal = decision == fact.value.flag
     return is_equal if fact.comparison == pb.COMPARISON_EQUAL else not is_equal
