@@ -54,7 +54,11 @@ OnWritten = Callable[[Written | Exception], None]
 
 class Journal:
     """Reads and writes for one run. Writes reach the journal in the order in which they are made,
-    and each gets a higher position than all before it. It belongs to the event loop."""
+    and each gets a higher position than all before it. It belongs to the event loop.
+
+    A worker that loses its lease in an outage gives up on a write, although the cluster may accept
+    its token again later. The handler may not have waited for that write, so from then on the
+    journal sends only the ends of effects."""
 
     def __init__(self, held: HeldTask, api: JournalApi) -> None:
         self._held = held
@@ -66,6 +70,7 @@ class Journal:
         self._sender: asyncio.Task[None] | None = None
         self.send_timer: asyncio.TimerHandle | None = None  # of `send_deferred_soon`
         self._lock = asyncio.Lock()
+        self._has_given_up = False  # on a write
         self._kept: set[asyncio.Task[None]] = set()
         left = held.claim.handover
         self.inherited = 0 if left is None else left.journal_length  # entries of earlier runs
@@ -176,13 +181,14 @@ class Journal:
     @property
     def is_idle(self) -> bool:
         """True if no ordered write is waiting or under way."""
-        is_waiting = self._queue or self._deferred
+        is_waiting = self._queue or self._deferred or self._has_given_up
         return not (self._sender or is_waiting or self._lock.locked() or self._kept)
 
     @property
     def can_defer(self) -> bool:
         """True if it would be idle without its deferred items."""
-        return not (self._sender or self._queue or self._lock.locked() or self._kept)
+        is_waiting = self._queue or self._has_given_up
+        return not (self._sender or is_waiting or self._lock.locked() or self._kept)
 
     async def drained(self) -> None:
         """Return when the submitted writes have been reported."""
@@ -234,6 +240,8 @@ class Journal:
         await self._let_sender_go_first()
         async with self._lock:
             self.writes += 1
+            if self._has_given_up:
+                raise self._held.cancellation()
             entry = await write()
             if entry is None:
                 return None
@@ -304,12 +312,16 @@ class Journal:
         return batch
 
     async def _send(self, groups: Sequence[Sequence[JournalWrite]]) -> list[Written | Exception]:
+        if self._has_given_up and not all(map(_has_end, groups)):
+            lost = self._held.cancellation()
+            return [(await self._send([one]))[0] if _has_end(one) else lost for one in groups]
         items = [item for group in groups for item in group]
-        late_s = _REPORT_LATE_S if any(item.state in _ENDS for item in items) else 0.0
+        late_s = _REPORT_LATE_S if _has_end(items) else 0.0
         try:
             write = partial(self._api.write, self._held.claim, items)
             answers = await insist(self._held, write, late_s=late_s)
         except Exception as error:
+            self._has_given_up |= self._held.lost or isinstance(error, TaskCancelledError)
             return [error] * len(groups)
         for item, (known, refusal) in zip(items, answers, strict=True):
             if known is None and refusal is None and item.state not in _ENDS:
@@ -336,6 +348,10 @@ class Journal:
 def _counts(key: str) -> bool:
     """Return whether an entry is one of `Journal.other_entries`."""
     return not (key.startswith(_OF_CHILDREN) or key.endswith(_EXEMPT))
+
+
+def _has_end(items: Sequence[JournalWrite]) -> bool:
+    return any(item.state in _ENDS for item in items)
 
 
 def _is_noted_end(items: Sequence[JournalWrite]) -> bool:

@@ -490,6 +490,23 @@ async def test_a_step_may_begin_before_a_child_is_collected(size, options, colle
     assert ledger == collected
 
 
+@pytest.mark.parametrize("shape", ["sleep", "child", "signal"])
+async def test_no_entry_follows_one_that_was_given_up_in_an_outage(shape):
+    """The worker gives up its lease, but cluster time stands still, so its token stays valid."""
+    for outage_s in range(12, 40, 3):
+        agent, run, _, log = application()
+        async with checked_cluster(keep_alive=True) as cluster:
+            cluster.work(agent)
+            handle = await run.submit(shape, 1, 0.05)
+            await cluster.advance(0.01)
+            await feed(cluster, handle.task_id, shape)
+            while "begin" not in log:  # noqa: ASYNC110 - virtual time
+                await asyncio.sleep(0.0005)
+            await cluster.lose_leader(outage_s)
+            await cluster.advance(60)
+            assert await handle.result(timeout_ms=600_000) == 1
+
+
 async def test_a_late_hint_does_not_deliver_a_signal_again(monkeypatch):
     pushed, keeping = [None], live_waits.LiveWaits.keeping
 
