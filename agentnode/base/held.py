@@ -70,8 +70,9 @@ class CancelReason(StrEnum):
 class SourceCheck(StrEnum):
     """Which runs an edit of their source parks: see `agentnode.replay.strict.edits`."""
 
-    MARKED_RUNS = "marked"  # those that a worker with ALL_RUNS has run
+    MARKED_RUNS = "marked"  # those that a worker with one of the other values has run
     ALL_RUNS = "all"
+    SCRIPT_RUNS = "script"  # all runs, under `Agent.run`, which has no `pin_releases`
 
 
 @dataclass(frozen=True, slots=True)

@@ -112,7 +112,8 @@ class Agent(_RegistryHolder):
         same cluster as `serve`, and cannot be called on a running event loop.
 
         Repeating an interrupted call resumes its run. With an `id`, repeating a call also retries
-        a failed run, and returns the result of a completed one for 14 days.
+        a failed run, and returns the result of a completed one for 14 days. An unfinished run is
+        parked if the source of its handler or of a recorded step has changed.
 
         Raises TaskFailedError or WorkflowFailedError if the run fails, FailedPreconditionError if
         it is parked or an interrupted call without an `id` completed over ten minutes ago, and

@@ -94,7 +94,7 @@ class Host:
 
     @asynccontextmanager
     async def _serving(
-        self, options: Mapping[str, Any], *, is_server: bool, pins: bool | None = False
+        self, options: Mapping[str, Any], *, is_server: bool, pins: bool | None = None
     ) -> AsyncIterator[_Serving]:
         registry, connections = self._registry, self._connections
         config, connected = self._config(registry, options), connections.connected()

@@ -33,17 +33,17 @@ _NOT_IMPORTABLE: Final = Failed(
 class HostedRunner(IsolatingRunner):
     """See the module."""
 
-    def __init__(self, registry: Registry, *, parks_edits: bool = False) -> None:
+    def __init__(self, registry: Registry, *, source_check: SourceCheck | None = None) -> None:
         super().__init__(registry, _reference_to(registry), os.getcwd())
-        self._parks_edits = parks_edits
+        self._source_check = source_check
         self._max_computing = max(2, usable_cpus())
         self._computing: set[HeldTask] = set()
         self._changed = asyncio.Event()
         self.attempts: dict[HeldTask, EffectTracker] = {}
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
-        if self._parks_edits:
-            held.source_check = SourceCheck.ALL_RUNS
+        if self._source_check:
+            held.source_check = self._source_check
         journal = self.attempts[held] = EffectTracker(services.journal)
         try:
             return await self._run(held, replace(services, journal=journal))

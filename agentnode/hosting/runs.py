@@ -119,7 +119,8 @@ class Run(ABC):
         elif existed and self._id is None:
             notify(f"resuming {self._name} ({ref}), which was interrupted")
         try:
-            return await unless_failed(self._result(ref.id), report_waits(client, ref))
+            waits = report_waits(client, ref, has_id=self._id is not None)
+            return await unless_failed(self._result(ref.id), waits)
         except (TaskFailedError, WorkflowFailedError) as error:
             if existed and error.state == "CANCELLED":
                 error.add_note("A cancelled run stays cancelled. Use a new id to start over.")

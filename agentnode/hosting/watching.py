@@ -44,9 +44,10 @@ class Ref(NamedTuple):
         return f"{self.kind} {self.id}"
 
 
-async def report_waits(client: Client, run: Ref) -> NoReturn:
+async def report_waits(client: Client, run: Ref, *, has_id: bool) -> NoReturn:
     """Print each wait of a run and its descendants once. Raises FailedPreconditionError if one of
-    them is parked, because this process cannot continue it."""
+    them is parked, because this process cannot continue it. `has_id` says whether the caller has
+    named the run."""
     before, period_s = _Survey(client), _MIN_PERIOD_S
     while True:
         await asyncio.sleep(period_s)
@@ -56,11 +57,24 @@ async def report_waits(client: Client, run: Ref) -> NoReturn:
         now = _Survey(client)
         await now.examine(run)
         if now.parked:
-            raise now.parked
+            raise _parked_error(run, now.parked, has_id)
         for key, text in now.waits.items():
             if key not in before.waits:
                 notify(text)
         before = now
+
+
+def _parked_error(run: Ref, parked: dict[str, str], has_id: bool) -> FailedPreconditionError:
+    (task_id, summary), *others = parked.items()
+    lines = [summary]
+    if others:
+        lines.append(f"Pass all parked tasks of the run to that command: {' '.join(parked)}.")
+    cancel = "coord task cancel" if run.kind == "task" else "coord workflow cancel"
+    lines.append(
+        f"Then repeat this call. To start over instead, run {cited(cancel, run.id)} and repeat the"
+        f" call{' with a new id' * has_id}."
+    )
+    return FailedPreconditionError("\n".join(lines), "PARKED", {"task_id": task_id})
 
 
 class _Survey:
@@ -69,7 +83,7 @@ class _Survey:
     def __init__(self, client: Client) -> None:
         self._client = client
         self.waits: dict[Hashable, str] = {}
-        self.parked: CoordError | None = None
+        self.parked: dict[str, str] = {}  # the explanation of each task, by its ID
 
     async def examine(self, run: Ref) -> None:
         found = [run]
@@ -89,12 +103,7 @@ class _Survey:
             any(one.name in ("journal", "payload") for one in why.blocked_by)
             and "PARKED" in reasons
         ):
-            self.parked = FailedPreconditionError(
-                f"{why.summary}\nAs it is, this code cannot continue the run. To start over, use "
-                f"a new id, or run {cited('coord task cancel', ref.id)} if the call has none.",
-                "PARKED",
-                {"task_id": ref.id},
-            )
+            self.parked[ref.id] = why.summary
         elif reasons and not why.state.finished:
             approvals = await self._client.tasks.approvals(ref.id)
             for one in approvals:

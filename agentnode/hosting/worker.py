@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from agentnode.base import identity
+from agentnode.base.held import SourceCheck
 from agentnode.base.logs import get_logger, load_structlog
 from agentnode.base.outcome import HeldBackError
 from agentnode.base.ports import is_worth_repeating
@@ -81,9 +82,11 @@ async def working(
         queues=config.queues,
         slots=0 if auto_slots else config.slots,  # load reports carry automatic slots
     )
+    source_check = None
     if parks_edits:
+        source_check = SourceCheck.ALL_RUNS if is_server else SourceCheck.SCRIPT_RUNS
         await asyncio.to_thread(remember_application, [one.function for one in registry])
-    runner = HostedRunner(registry, parks_edits=parks_edits)
+    runner = HostedRunner(registry, source_check=source_check)
     allow_many_files()
     with logging_quietly(), default_signals_in_forks(), sentinels():
         async with client, aclosing(runner), AsyncExitStack() as stack:

@@ -27,14 +27,19 @@ def definition_in(source: str, function: FunctionType) -> Definition | None:
 
 
 @functools.lru_cache(32)
-def _definitions(source: str) -> dict[tuple[str, int], Definition]:
+def tree_of(source: str) -> ast.Module:
+    """Return the syntax tree of a file's text, which is empty if the text is not valid."""
     try:
         with warnings.catch_warnings(action="ignore"):  # the import has reported them
-            tree = ast.parse(source)
+            return ast.parse(source)
     except SyntaxError, ValueError:
-        return {}
+        return ast.Module([], [])
+
+
+@functools.lru_cache(32)
+def _definitions(source: str) -> dict[tuple[str, int], Definition]:
     found: dict[tuple[str, int], Definition] = {}
-    for node in ast.walk(tree):
+    for node in ast.walk(tree_of(source)):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             found[node.name, min(one.lineno for one in (node, *node.decorator_list))] = node
         elif isinstance(node, ast.Lambda):

@@ -7,22 +7,22 @@ that differ until it has reached all records, so that one decision of an operato
 from __future__ import annotations
 
 import sys
-from types import ModuleType
+from types import FunctionType, ModuleType
 from typing import Final
 
 from agentnode.base.held import HeldTask, SourceCheck
 from agentnode.replay.journal.call import Call, Kind
-from agentnode.replay.journal.function_marks import function_mark, remember_source, written_function
+from agentnode.replay.journal.function_marks import MARK_CHARS, function_mark, written_function
 from agentnode.replay.journal.history import History
 from agentnode.replay.journal.marks import Hints, Marks, hints_in, marks_in
+from agentnode.replay.journal.source_files import remember_source
 from agentnode.replay.strict.application import Application, is_library
 from agentnode.replay.strict.records import Past, Stored
 from coord.client.mailboxes.types import MAILBOX_LABEL
 
 _MAX_NAMES: Final = 3
 _REMEDY: Final = (
-    " has changed since the run began, so the new code may misread its recorded results. Roll back,"
-    " or continue with the new code by `coord task resolve --keep`. With"
+    ". Roll back, or continue with the new code by `coord task resolve --keep`. With"
     " agent.serve(pin_releases=True), new runs finish on the code that they began with. With"
     " pin_releases=False, edited code continues every run whose calls still match"
 )
@@ -48,8 +48,11 @@ class Edits:
         self._marks_waits = MAILBOX_LABEL not in held.claim.labels
         recorded = {self._marks_of(one) for scope in past.records.values() for one in scope}
         has_marks = any(one.source or one.code for one in recorded)
-        self.applies = has_marks or held.source_check is SourceCheck.ALL_RUNS
-        self._source = self._mark(application.handler) if self.applies else ""
+        self.applies = has_marks or held.source_check is not SourceCheck.MARKED_RUNS
+        # The error of `Agent.run` has the remedies, with the ID of the task.
+        self._remedy = "" if held.source_check is SourceCheck.SCRIPT_RUNS else _REMEDY
+        handler = self._own_function(application.handler) if self.applies else None
+        self._source = "" if handler is None else function_mark(handler)
         self.found: dict[str, str] = {}
         for one in recorded:
             self._compare(one.source, self._source, "the handler")
@@ -69,13 +72,18 @@ class Edits:
             what = str(call)
             if call.child is not None and (function := written_function(call.child)):
                 what = f"child {function.__name__!r}"
-            self._compare(self._marks_of(record).code, self._code_of(call), what)
+            end = None if record.has_outcome else MARK_CHARS
+            self._compare(self._marks_of(record).code[:end], self._code_of(call)[:end], what)
 
     def reason(self) -> str:
         """Return why the run is parked."""
         names = [*dict.fromkeys(self.found.values())]
         more = " and others" * (len(names) > _MAX_NAMES)
-        return f"the source of {' and of '.join(names[:_MAX_NAMES])}{more}{_REMEDY}"
+        return (
+            f"the source of {' and of '.join(names[:_MAX_NAMES])}{more}, including the constants"
+            " and functions that it uses, has changed since the run began, so the new code may"
+            f" misread its recorded results{self._remedy}"
+        )
 
     def _compare(self, recorded: str, current: str, what: str) -> None:
         edit = recorded + current
@@ -83,13 +91,18 @@ class Edits:
             self.found.setdefault(edit, what)
 
     def _code_of(self, call: Call) -> str:
-        return self._mark(call.function if call.child is None else call.child)
+        """Return the marks of a call's function while it is unfinished, and afterwards. A replay
+        does not enter a finished call, so the second mark covers the calls inside it."""
+        called = call.function if call.child is None else call.child
+        if (function := self._own_function(called)) is None:
+            return ""
+        return function_mark(function) + function_mark(function, is_finished=True)
 
-    def _mark(self, called: object) -> str:
+    def _own_function(self, called: object) -> FunctionType | None:
         function = written_function(called)
         if function is None or is_library(str(function.__module__), self._package):
-            return ""
-        return function_mark(function)
+            return None
+        return function
 
     def _marks_of(self, record: Stored) -> Marks:
         """A step that was repeated after an edit keeps its key, so its entry has the new marks."""

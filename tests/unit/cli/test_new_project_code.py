@@ -87,7 +87,7 @@ def test_the_generated_tests_notice_a_child_that_nothing_awaits(project, load, b
     [(signal.SIGKILL, ""), (signal.SIGINT, "Interrupted. Repeat the command to continue.\n")],
     ids=["killed", "Ctrl-C"],
 )
-def test_an_interrupted_run_finishes_on_its_own_code(project, stop, last_words):
+def test_an_interrupted_run_never_mixes_two_versions_of_the_code(project, stop, last_words):
     script = project / "agent.py"
     hang = "sleep(600 if 'causes' in prompt and 'HANG' in os.environ else 0)"
     source = script.read_text().replace("import sys", "import os\nimport sys")
@@ -102,11 +102,15 @@ def test_an_interrupted_run_finishes_on_its_own_code(project, stop, last_words):
         finally:
             run.send_signal(stop)
         assert run.communicate()[1] == last_words
-    script.write_text(script.read_text().replace("the {aspect}", "edited {aspect}"))
+    original = script.read_text()
+    script.write_text(original.replace("Notes on", "Facts about"))
+    parked = subprocess.run(command, env=env, capture_output=True, check=False, **options)
+    assert (parked.returncode, parked.stdout) == (1, "")
+    assert "the source of step 'ask_model'" in parked.stderr
+    script.write_text(original)
     done = subprocess.run(command, env=env, capture_output=True, check=False, **options)
     assert done.stdout.startswith("asking: the causes"), done.stderr
     assert done.stdout.endswith("Notes on the effects of tides.\n")
-    assert "is running on" not in done.stderr
 
 
 async def send_newsletter(module, cluster) -> None:

@@ -57,7 +57,7 @@ from coord.client.serializer.readers import on_iterable
 from coord.common.journal_keys import STRICT_HINT
 
 _STEP, _EFFECT, _WAIT = Kind.STEP, Kind.EFFECT, Kind.WAIT  # an enum's members are slow to look up
-_ALL_RUNS: Final = SourceCheck.ALL_RUNS
+_MARKED_RUNS: Final = SourceCheck.MARKED_RUNS
 _REACTION_S: Final = 0.002  # lets a thread take a lock before the next one gets its outcome
 
 
@@ -109,7 +109,7 @@ class StrictRules(Rules):
                 on_iterable.set(self.gate.note_iterable)
             await pause_loading(entries)
         check = self._run.held.source_check
-        if (check is _ALL_RUNS or (check and self.checks.has_calls)) and not claim.is_spared:
+        if check and (check is not _MARKED_RUNS or self.checks.has_calls) and not claim.is_spared:
             edits = Edits(self._run.held, self.application, self.gate.past, self.history)
             self.parking.edits = edits if edits.applies else None
 

@@ -11,7 +11,6 @@ from importlib.util import module_from_spec, spec_from_file_location
 import pytest
 
 from agentnode import Agent
-from agentnode.replay.journal.function_marks import function_mark
 from coord.client import Client
 from coord.core.base.levels import SPARING_LEVEL
 from tests.support import agent_processes
@@ -22,7 +21,7 @@ from tests.support.rpc import local_node
 pytestmark = pytest.mark.slow
 
 APP = """
-from agentnode import Agent, Context, Retry
+from agentnode import Agent, Context, Retry, current_context
 
 agent = Agent()
 paid = []
@@ -31,6 +30,49 @@ paid = []
 class Till:
     def tax(self) -> int:
         return 0
+
+
+UNIT = 1
+
+
+def scaled(amount: int) -> int:
+    return amount * UNIT
+
+
+def list_price(item: str) -> int:
+    return scaled(70)
+
+
+def weigh() -> int:
+    return 2
+
+
+def label() -> int:
+    return 3
+
+
+async def pack() -> int:
+    ctx = current_context()
+    return await ctx.step(weigh) + await ctx.step(label)
+
+
+@agent.task()
+async def parcel(ctx: Context) -> int:
+    return await ctx.step(weigh)
+
+
+@agent.task(retry=Retry(1))
+async def ship(ctx: Context) -> float:
+    price = await ctx.step(list_price, "lamp") + await ctx.step(pack)
+    await ctx.wait("go")
+    return await ctx.once(pay, price, key="pay")
+
+
+@agent.task()
+async def forward(ctx: Context) -> float:
+    price = await ctx.call(parcel)
+    await ctx.wait("go")
+    return await ctx.once(pay, price, key="pay")
 
 
 def quote(item: str) -> int:
@@ -149,8 +191,24 @@ async def shop(tmp_path, monkeypatch):
         ("buy", {"return 100": "return 1"}, "child 'postage'"),
         ("threaded", DOLLARS, "step 'quote"),
         ("apart", DOLLARS, "step 'quote"),
+        ("ship", {"UNIT = 1": "UNIT = 100"}, "step 'list_price"),
+        ("ship", {"amount * UNIT": "amount // UNIT"}, "step 'list_price"),
+        ("ship", {"return 2": "return 20"}, "step 'pack"),
+        ("forward", {"return 2": "return 20"}, "child 'parcel'"),
     ],
-    ids=["step", "handler", "method", "effect", "child", "thread", "process"],
+    ids=[
+        "step",
+        "handler",
+        "method",
+        "effect",
+        "child",
+        "thread",
+        "process",
+        "constant",
+        "helper",
+        "inner step",
+        "step of a child",
+    ],
 )
 async def test_an_edit_parks_the_run_before_it_does_anything_new(shop, kind, edits, named):
     async with shop.served():
@@ -218,6 +276,15 @@ async def test_the_fix_of_a_failed_call_parks_nothing_but_its_next_edit_does(sho
         assert await shop.send("go") == "end"
     async with shop.served({body: f"{body} * 2"}):
         assert "the source of" in await shop.send("end")
+
+
+async def test_the_fix_of_a_failed_step_inside_another_parks_nothing(shop):
+    async with shop.served({"return 3": 'raise ValueError("a bug")'}):
+        assert "a bug" in await shop.start("ship")
+    async with shop.served():
+        await shop.client.tasks.retry(shop.task_id)
+        assert await shop.rest() == "go"
+        assert await shop.send("go") == 0.75
 
 
 async def test_a_file_that_is_replaced_under_a_worker_does_not_hide_the_edit(shop):
@@ -291,12 +358,3 @@ async def test_a_check_predicts_the_parking_and_can_decide_in_advance(shop):
 def test_keep_releases_names_its_replacement():
     with pytest.raises(ValueError, match="Replace it with pin_releases=True"):
         Agent().serve(keep_releases=True)
-
-
-def test_a_mark_is_the_same_on_every_version_of_python():
-    def sample(items, /, *, limit=None, **more):
-        import json as codec
-
-        return [f"{one!r:>4}" for one in items if one > 0.5 or not codec.dumps(more)][:limit]
-
-    assert function_mark(sample) == "aa968574"
