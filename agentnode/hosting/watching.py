@@ -69,9 +69,12 @@ def _parked_error(run: Ref, parked: dict[str, str], has_id: bool) -> FailedPreco
     lines = [summary]
     if others:
         lines.append(f"Pass all parked tasks of the run to that command: {' '.join(parked)}.")
-    cancel = "coord task cancel" if run.kind == "task" else "coord workflow cancel"
+    if run.kind == "task":
+        cancel = cited("coord task cancel", run.id)
+    else:
+        cancel = cited("coord workflow cancel", run.id)
     lines.append(
-        f"Then repeat this call. To start over instead, run {cited(cancel, run.id)} and repeat the"
+        f"Then repeat this call. To start over instead, run {cancel} and repeat the"
         f" call{' with a new id' * has_id}."
     )
     return FailedPreconditionError("\n".join(lines), "PARKED", {"task_id": task_id})

@@ -71,6 +71,7 @@ def run(tmp_path):
     [
         ("buy order-1", "resolve", "paid 5000\n"),
         ("parent", "resolve", "paid 5000\n"),
+        ("flow", "resolve", "paid 5000\n"),
         ("buy order-1", "cancel", "paid 50\n"),
         ("parent", "cancel", "paid 50\n"),
         ("flow", "cancel", "paid 50\n"),
