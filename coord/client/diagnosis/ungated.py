@@ -1,6 +1,5 @@
-"""The search for stored workflow definitions that break the rule in `coord.common.gating`.
-
-The cluster refuses new ones, but keeps those that an earlier release has stored."""
+"""The search for stored workflow definitions that break the rule in `coord.common.gating`, or have
+one of the mistakes in `coord.workflow.bypasses`. An earlier release may have stored them."""
 
 from __future__ import annotations
 
@@ -13,6 +12,7 @@ from coord.client.workflow_types import WorkflowState
 from coord.common.advice import cited
 from coord.common.gating import APPROVED
 from coord.pb import workflow_pb2 as pb
+from coord.workflow.bypasses import unguarded_timeouts, unseen_rejections
 from coord.workflow.canonical import last_nodes
 from coord.workflow.conditions import comparisons
 from coord.workflow.decisions import ignoring_nodes
@@ -25,11 +25,12 @@ _FILE: Final = "FILE is a YAML file or FILE.py:FUNCTION."
 
 
 class Ungated(NamedTuple):
-    """A definition in which `node` also runs after `approval` is rejected."""
+    """A definition in which `node` also runs after `approval` is rejected, or with a `bypass`."""
 
     name: str
-    node: str
-    approval: str
+    node: str = ""
+    approval: str = ""
+    bypass: str = ""  # its description and remedy
     child: str = ""  # the child workflow that has the node, if the definition itself does not
     workflow_id: str = ""  # an unfinished workflow that uses the definition
     schedule: str = ""  # a schedule that starts it by its digest
@@ -41,6 +42,9 @@ class Ungated(NamedTuple):
             subject = f"unfinished workflows {self.name!r}, such as {self.workflow_id}"
         elif self.schedule:
             subject = f"the workflow {self.name!r} of schedule {self.schedule!r}"
+        if self.bypass:
+            inside = f"the child workflow {self.child!r} of " if self.child else ""
+            return f"in {inside}{subject}, {self.bypass}"
         where = f" of the child workflow {self.child!r}" if self.child else ""
         return (
             f"in {subject}, node {self.node!r}{where} also runs if the approval"
@@ -58,6 +62,8 @@ class Ungated(NamedTuple):
         elif self.schedule:
             put = cited("coord schedule put", self.schedule)
             action = f"store the schedule again: restart a worker that declares it, or use {put}."
+        if self.bypass:
+            return f"Correct the definition. Then {action}"
         return (
             "Give the node a condition on the decision, such as `.when(approval.approved)` in"
             f" Python. Then {action}"
@@ -90,6 +96,7 @@ class _Search:
     def __init__(self, client: Client) -> None:
         self._client = client
         self._found: dict[str, Ungated | None] = {}
+        self._definitions: dict[str, pb.WorkflowDefinition] = {}
         self._deciding: set[str] = set()  # the definitions whose output is an approval
 
     async def first_in(self, digest: str) -> Ungated | None:
@@ -98,6 +105,7 @@ class _Search:
             self._found[digest] = None
             with suppress(NotFoundError):  # it has been deleted
                 if definition := (await self._client.workflows.get_definition(digest)).definition:
+                    self._definitions[digest] = definition
                     self._found[digest] = await self._examine(digest, definition)
         return self._found[digest]
 
@@ -110,6 +118,12 @@ class _Search:
             self._deciding.add(digest)
         if own := ignoring_nodes(definition, approvals):
             return Ungated(definition.name, *own[0])
+        bypasses = (
+            *unseen_rejections(definition, self._definitions),
+            *unguarded_timeouts(definition),
+        )
+        if bypasses:
+            return Ungated(definition.name, bypass=bypasses[0].message)
         if below:
             return below[0]._replace(name=definition.name, child=below[0].child or below[0].name)
         return None

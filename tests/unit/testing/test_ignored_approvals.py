@@ -87,6 +87,25 @@ async def test_a_child_workflow_that_ends_with_an_approval_counts_as_one(cluster
     assert await ungated_definitions(client, []) == [Ungated("ungated", "pay", "boss")]
 
 
+async def test_the_bypasses_that_only_clients_refuse_count_too(cluster):
+    client, rejected = cluster.client, {"fact": "boss.approved", "equals": False}
+    review = await store(client, "review", boss=ASK, pay=pay(when=rejected | {"equals": True}))
+    child, ship = {"workflow": {"digest": review}}, {"queue": "q", "args": 1}
+    late = {"approve": {"timeout_ms": 1_000}}
+    unless_rejected = pay(after=[{"node": "boss", "on": "done"}], when={"not": rejected})
+    await store(client, "order", review=child, ship=ship | {"after": ["review"]})
+    await store(client, "refund", boss=late, pay=unless_rejected)
+    order, refund = [one.message for one in await ungated_definitions(client, [])]
+    assert order.startswith("in the stored workflow 'order', 'ship' follows the child workflow")
+    assert refund.startswith("in the stored workflow 'refund', the condition of 'pay' only")
+
+    done = [{"node": "review", "on": "done"}]
+    await store(client, "order", review=child, ship=ship | {"after": done})
+    late["approve"]["on_timeout"] = "reject"
+    await store(client, "refund", boss=late, pay=unless_rejected)
+    assert await ungated_definitions(client, []) == []
+
+
 async def test_check_builds_each_workflow_of_the_agent(cluster):
     agent = Agent(queue="q")
 
