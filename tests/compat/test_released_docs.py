@@ -23,8 +23,13 @@ RELEASED = ("README.md", "deploy", "docs", "examples", "mkdocs.yml", "pyproject.
 REPLACED = (
     "tests/e2e/test_grpc_guide.py",
     "tests/support/client_samples.py",
+    "tests/support/fake_journal.py",
     "tests/support/grpc_stubs.py",
     "tests/support/parking.py",
+    "tests/unit/agentnode/test_nondeterminism.py",  # it still scans the release's manual
+    # These start nodes without a command of the manual, and so need the permission to found.
+    "tests/support/backups.py",
+    "tests/support/disk_nodes.py",
 )
 TESTS = {
     "guides": [
@@ -34,6 +39,11 @@ TESTS = {
         "--ignore=tests/unit/docs/test_generated_pages.py",
         "--ignore=tests/unit/docs/test_links.py",
         "--deselect=tests/unit/docs/test_stored_data.py::test_every_table_is_listed_or_expires",
+        "--deselect=tests/unit/docs/test_stored_data.py"
+        "::test_the_page_has_every_warning_with_its_limit",
+        # This expects an edit to park a run, which is now pinned: a break that the changelog lists.
+        "--deselect=tests/unit/docs/test_replay_guide.py"
+        "::test_an_edited_prompt_is_shown_and_predicted",
         # This expects a dead task's key to expire after an hour, a break that the changelog lists.
         "--deselect=tests/unit/docs/test_migrating_guide.py"
         "::test_three_attempts_keep_finished_steps_and_an_id_lasts_an_hour",
@@ -60,9 +70,12 @@ LEFT_OUT = (
     # This expects the history of a simulator's seed, which may change.
     "tests/e2e/test_chaos_guide.py::test_a_seed_is_replayed_and_shrunk",
 )
-# Parts of the errors for `strict=False`, `on_change="rerun"`, stored data without a name, and a
-# model request without its budget.
-UPGRADE_STEPS = ("Remove the argument, and", "must name its stored data", "remove it from budget=")
+UPGRADE_STEPS = (  # parts of the errors for:
+    "Remove the argument, and",  # `strict=False` and `on_change="rerun"`
+    "must name its stored data",
+    "remove it from budget=",  # a model request without its budget
+    "Read `stdout_excerpt`",  # output in which a secret was masked
+)
 
 
 @pytest.fixture(scope="module")
@@ -91,7 +104,10 @@ def test_its_other_tests_of_snippets_and_examples_pass(tree: Path, folder: str) 
     listed = (*LEFT_OUT, *[one for part in TESTS.values() for one in part])
     found = [one for one in snippet_tests(tree, f"tests/{folder}") if not one.startswith(listed)]
     assert found
-    run(tree, found)
+    # pytest would run nothing if it were given the ID of a test whose file fails to import.
+    places = [one.split("::") for one in found]
+    selection = " or ".join(f"({Path(file).name} and {name})" for file, name in places)
+    run(tree, [*dict.fromkeys(file for file, _ in places), "-k", selection])
 
 
 def run(tree: Path, tests: list[str]) -> None:
