@@ -196,7 +196,8 @@ async def list_workflows(
     max_stale_ms: AtMost = None,
 ) -> None:
     """List workflows, newest first."""
-    where = filters.workflow_filter(name, state, conditions, error, since, until)
+    states = [one for one in state or () if one]  # a listing accepts an empty filter
+    where = filters.workflow_filter(name, states, conditions, error, since, until)
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         found = await client.workflows.list(

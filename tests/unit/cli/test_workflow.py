@@ -226,6 +226,7 @@ def test_the_list_says_how_to_go_on(cli: Cli) -> None:
     cli.client.replies["workflows.list"] = []
     assert cli("workflow", "list").out == "no workflows\n"
     assert cli("workflow", "list", "--state", "asleep").code == 2
+    assert cli("workflow", "list", "--state", "").out == cli("workflow", "list").out
 
 
 def test_a_search_by_attributes(cli: Cli) -> None:
