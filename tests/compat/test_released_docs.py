@@ -26,10 +26,12 @@ REPLACED = (
     "tests/support/fake_journal.py",
     "tests/support/grpc_stubs.py",
     "tests/support/parking.py",
+    "tests/support/strict.py",
     "tests/unit/agentnode/test_nondeterminism.py",  # it still scans the release's manual
     # These start nodes without a command of the manual, and so need the permission to found.
     "tests/support/backups.py",
     "tests/support/disk_nodes.py",
+    "tests/support/secure_nodes.py",
     # This has taken the upgrade step for a missing budget, whose error only its tasks would get.
     "examples/support/model.py",
 )
@@ -83,6 +85,7 @@ UPGRADE_STEPS = (  # parts of the errors for:
     "must name its stored data",
     "remove it from budget=",  # a model request without its budget
     "Read `stdout_excerpt`",  # output in which a secret was masked
+    "pass its ID as --request",  # a decision on an approval that was requested more than once
 )
 
 
