@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 from concurrent.futures import ThreadPoolExecutor
 
@@ -37,7 +38,14 @@ OPTIONS = {"limits": {"tokens": 2_000}, "labels": {"tenant": key("tenant")}}
 
 @agent.task(retry=Retry(4, backoff_initial_ms=20), **OPTIONS)
 async def ask(ctx: Context, tenant: str, way: str, prompt: str, call: int) -> None:
-    await patient.ask(ctx, way, prompt)
+    try:
+        await patient.ask(ctx, way, prompt)
+    except asyncio.CancelledError:
+        # If langchain-anthropic is cancelled between two chunks, it leaves its response to the
+        # garbage collector, which an idle worker does not run.
+        if way == "langgraph_anthropic":
+            asyncio.get_running_loop().call_later(1, gc.collect)
+        raise
 
 
 @agent.task(retry=Retry(1), **OPTIONS)
