@@ -43,14 +43,13 @@ from chaos.sim.workloads.watches import KeyClients
 from coord.core.batch import Applied
 from coord.replication.errors import RemovedFromClusterError
 from coord.replication.port import Member
-from coord.storage.wal import DiskFullError, StorageDamagedError, SyncFailedError
+from coord.storage.wal import DiskFullError, SyncFailedError
 
 PROGRESS_S = 4.0  # the time after the healing within which a write must be acknowledged
 REST_S = 1.5  # the time before the end of the run in which clients begin nothing new
 SWARM_CALM_S = 1.0  # the time for which clients work after the healing, if they make progress
 MAX_EXTRA_S = 30  # for a workload that has not got far enough to be checked
 LOSS = 0.004  # share of the requests and replies that are lost between clients and nodes
-REFUSAL = (StorageDamagedError,)
 _CLIENTS: dict[str, type[SimClient]] = {
     "controls": ControlsClient,
     "grants": GrantsClient,
