@@ -47,7 +47,7 @@ async def continue_without_lease(trial: Trial, report: Report) -> None:
     await trial.still_serves(of="while the handler that has lost its lease does nothing more")
 
 
-async def lose_a_reply(trial: Trial, scenario: Callable[[float], Awaitable[bool]]) -> None:
+async def lose_a_reply(scenario: Callable[[float], Awaitable[bool]]) -> None:
     """Run a scenario until it returns that the intended reply was lost. A worker that happens to
     wait for an earlier reply never sends the intended request. The scenario gets the time in
     seconds that it may wait for that request."""

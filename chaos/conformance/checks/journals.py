@@ -86,4 +86,4 @@ async def lost_journal_reply(trial: Trial) -> None:
         await trial.result(task, outcome)
         return is_lost
 
-    await lose_a_reply(trial, scenario)
+    await lose_a_reply(scenario)

@@ -94,7 +94,7 @@ async def lost_claim_reply(trial: Trial) -> None:
         await trial.result(task, report.answer())
         return is_lost
 
-    await lose_a_reply(trial, scenario)
+    await lose_a_reply(scenario)
 
 
 @check("failover", "errors", "A request that fails is repeated at another node.")

@@ -39,10 +39,10 @@ def principal_of_secret(state: State, secret_hash: bytes, wall_ms: int) -> Princ
     return principal if valid_grants(state, principal, wall_ms) is not None else None
 
 
-def user_behind(state: State, principal: Principal, wall_ms: int = 0) -> str | None:
+def user_behind(state: State, principal: Principal) -> str | None:
     """Return the name of the user on whose behalf a caller acts. It is empty for a node, and None
     for a caller that is unknown or no longer valid."""
-    grants = valid_grants(state, principal, wall_ms)
+    grants = valid_grants(state, principal)
     return None if grants is None else grants.user
 
 

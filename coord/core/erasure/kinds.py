@@ -255,7 +255,7 @@ def _remove_tombstone(ctx: Context, tables: ErasureTables, serial: int) -> None:
     del line.stones[line.stones.index(serial, bisect_left(line.stones, ended(serial), key=ended))]
     line.stones.appendleft(serial)
     drop_first_stone(tables.tasks, queue, line)
-    arm_line(ctx, tables.tasks, queue, retention_ms)
+    arm_line(tables.tasks, queue, retention_ms)
 
 
 def _board(tables: ErasureTables, wanted: Wanted, scope: Scope) -> Found | None:

@@ -64,7 +64,7 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
     for queue in tables.queues.values():
         queue.ready.restored()
     tables.dead.update([(name[0], serial) for name, one in queues.items() for serial in one.dead])
-    _rebuild_stones(ctx, tables)
+    _rebuild_stones(tables)
     _restore_leases(tables, [task for task in tasks if task.lease])
 
 
@@ -192,7 +192,7 @@ def _enter_ended(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> 
         arm(ctx, task)
 
 
-def _rebuild_stones(ctx: Context, tables: TaskTables) -> None:
+def _rebuild_stones(tables: TaskTables) -> None:
     """Index the tombstones, and arm the timers of all retention lines."""
     for stone in sorted(tables.tombstones.values(), key=lambda stone: stone.ended_revision):
         queue = tables.queues[stone.queue]
@@ -206,4 +206,4 @@ def _rebuild_stones(ctx: Context, tables: TaskTables) -> None:
         queue.known_keys.put(stone.idempotency_key, stone.serial)
     for queue in tables.queues.values():
         for retention_ms in list(queue.retained):
-            arm_line(ctx, tables, queue, retention_ms)
+            arm_line(tables, queue, retention_ms)

@@ -210,7 +210,7 @@ def keep_completed(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -
     line = line_of(queue, task.options.retention_ms)
     line.rows.append(task.serial)
     if len(line.rows) == 1:
-        arm_line(ctx, tables, queue, task.options.retention_ms)
+        arm_line(tables, queue, task.options.retention_ms)
 
 
 def keep_for_flow(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
@@ -260,7 +260,7 @@ def line_of(queue: Queue, retention_ms: int) -> Retained:
     return line
 
 
-def arm_line(ctx: Context, tables: TaskTables, queue: Queue, retention_ms: int) -> None:
+def arm_line(tables: TaskTables, queue: Queue, retention_ms: int) -> None:
     """Set the timer of a line for its first entry, or remove the line if it is empty."""
     line = queue.retained[retention_ms]
     ends = []
@@ -290,7 +290,7 @@ def forget_due(ctx: Context, tables: TaskTables) -> None:
         name, retention_ms = due[1]
         queue = tables.queues.edit(name)
         left -= _forget_due_of(ctx, tables, queue, retention_ms, left)
-        arm_line(ctx, tables, queue, retention_ms)
+        arm_line(tables, queue, retention_ms)
 
 
 def _forget_due_of(
@@ -350,7 +350,7 @@ def forget_completed(ctx: Context, tables: TaskTables, queue: Queue, task: Task)
     _remove(ctx, tables, queue, task.serial)
     if task.idempotency_key:
         queue.known_keys.pop(task.idempotency_key)
-    arm_line(ctx, tables, queue, retention_ms)
+    arm_line(tables, queue, retention_ms)
 
 
 def _remove(ctx: Context, tables: TaskTables, queue: Queue, serial: int) -> None:
@@ -421,5 +421,5 @@ def drop_early(ctx: Context, tables: TaskTables, queue: Queue) -> bool:
     if oldest < 0:
         return False
     forget_first(ctx, tables, queue, queue.retained[oldest], leave_stone=True, early=True)
-    arm_line(ctx, tables, queue, oldest)
+    arm_line(tables, queue, oldest)
     return True

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 from coord.core.base.levels import HIGHEST_LEVEL
@@ -31,14 +31,11 @@ def check_level(reader: BackupReader) -> None:
         )
 
 
-def load_state(
-    reader: BackupReader, chunks: Iterable[bytes] | None = None, on_refs: OnRefs | None = None
-) -> Machine:
-    """Return the state in a backup. `chunks` replaces `reader.chunks()` for a caller that also
-    copies them. Raises BackupError."""
+def load_state(reader: BackupReader, on_refs: OnRefs | None = None) -> Machine:
+    """Return the state in a backup. Raises BackupError."""
     check_level(reader)
     try:
-        machine = Machine.from_rows(decode_snapshot(chunks or reader.chunks(), on_refs))
+        machine = Machine.from_rows(decode_snapshot(reader.chunks(), on_refs))
     except BackupError, MemoryError, OSError:
         raise
     except Exception as error:  # rows of any shape can have valid checksums

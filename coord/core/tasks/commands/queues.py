@@ -158,7 +158,7 @@ def _set_queue(ctx: Context, tables: TaskTables, command: SetQueue) -> Rejected 
         queue.fairness_charge = command.fairness_charge
         charge_by(queue.ready, command.fairness_charge)
     if command.placement or command.placement_seed is not None:
-        _set_placement(ctx, tables, queue, command)
+        _set_placement(tables, queue, command)
     if command.events_topic is not None:
         _set_events_topic(ctx, tables, command, command.events_topic)
     set_order(ctx, tables, queue, _wanted_order(queue.order, command))
@@ -173,7 +173,7 @@ def _wanted_order(order: Order, command: SetQueue) -> Order:
     return Order(command.order or order.policy, ageing_ms, speeds)
 
 
-def _set_placement(ctx: Context, tables: TaskTables, queue: Queue, command: SetQueue) -> None:
+def _set_placement(tables: TaskTables, queue: Queue, command: SetQueue) -> None:
     """Change how the queue chooses between waiting workers. A new policy resets their accounts."""
     policy, seed = queue.placement
     if command.placement and command.placement != policy:
@@ -491,7 +491,7 @@ def _forget_completed(ctx: Context, tables: TaskTables, queue: Queue, at_most: i
         while line.stones and done < at_most:
             drop_first_stone(tables, queue, line)
             done += 1
-        arm_line(ctx, tables, queue, retention_ms)
+        arm_line(tables, queue, retention_ms)
     if done < at_most and len(queue.completed) == _kept_for_others(queue):
         done += _forget_kept(ctx, tables, queue, at_most - done)
     return done
