@@ -18,6 +18,7 @@ from coord.web.context import Web
 from coord.web.dashboard import login
 from coord.web.dashboard.cookies import Cookies
 from coord.web.dashboard.guard import StalePageError
+from coord.web.dashboard.links import sentence
 from coord.web.dashboard.pages import SECTIONS
 from coord.web.dashboard.rendering import HEADERS, render, static_file
 from coord.web.dashboard.section import Handler, Page
@@ -139,11 +140,10 @@ def _render(
 
 def _described(error: CoordError | ValueError) -> tuple[int, str]:
     """Return an error's HTTP status, and its message as a sentence."""
-    text = str(error)
     status = http_status(error) if isinstance(error, CoordError) else 400
     if isinstance(error, StalePageError):
         status = 409
-    return status, f"{text[:1].upper()}{text[1:].removesuffix('.')}."
+    return status, sentence(str(error))
 
 
 def _error_page(visit: Visit, status: int, message: str, nav: str = "") -> Response:

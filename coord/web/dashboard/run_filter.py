@@ -11,6 +11,7 @@ from coord.client.workflow_types import FactValue
 from coord.common.durations import parse_ms
 from coord.web.dashboard import formats
 from coord.web.dashboard.label_syntax import parse_labels
+from coord.web.dashboard.links import sentence
 from coord.web.dashboard.visit import BadInput, Visit
 
 PERIODS: Final = {"15m": "15 minutes", "1h": "hour", "24h": "24 hours", "7d": "7 days"}
@@ -94,8 +95,7 @@ def form_filter(visit: Visit, now_ms: int) -> RunFilter:
 
 def refused(where: RunFilter, error: CoordError) -> RunFilter:
     """Return a filter with the cluster's objection as its problem."""
-    text = str(error).removesuffix(".")
-    return replace(where, problem=f"{text[:1].upper()}{text[1:]}.")
+    return replace(where, problem=sentence(str(error)))
 
 
 def _start_ms(period: str, now_ms: int) -> int:
