@@ -52,13 +52,13 @@ class Prefix:
         is_listing: bool = False,
     ) -> str:
         home = self.home(client)
-        if home == self.plain or (not is_listing and await _exist(client, home + keys)):
+        if home == self.plain or (not is_listing and await has_keys(client, home + keys)):
             return home
-        if (is_left := await _exist(client, self.plain + keys)) is None:
+        if (is_left := await has_keys(client, self.plain + keys)) is None:
             return home
         if is_caller_spared():
             # A worker of 0.9.0 may continue this run, so its new threads stay where that one looks.
-            has_moved = not is_left and group is not None and await _exist(client, home + group)
+            has_moved = not is_left and group is not None and await has_keys(client, home + group)
             return home if has_moved else self.plain
         if not is_left:
             return home
@@ -73,12 +73,7 @@ class Prefix:
         )
 
 
-async def is_left_behind(client: Client, own: str, plain: str) -> bool:
-    """Return whether a thread has no keys with its `own` prefix, but readable ones with `plain`."""
-    return not await _exist(client, own) and bool(await _exist(client, plain))
-
-
-async def _exist(client: Client, prefix: str) -> bool | None:
+async def has_keys(client: Client, prefix: str) -> bool | None:
     """Return whether any key has a prefix, or None if the client may not read them."""
     try:
         with unconfined():

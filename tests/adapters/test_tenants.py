@@ -157,6 +157,22 @@ async def test_listings_and_erasure_do_not_miss_such_a_thread():
         assert await names_of(acme) == []
 
 
+@pytest.mark.parametrize("is_ours", [True, False])
+async def test_erasure_asks_about_a_thread_that_is_both_inside_and_outside(is_ours):
+    async with tenants() as (acme, _):
+        await saver(acme.client, "new")
+        await saver(acme.client, "old", prefix="langgraph/")
+        before = await names_of(acme)
+        with pytest.raises(CommandError, match="nothing was erased") as refused:
+            await acme.coord(erase := "erase --yes --thread 'langgraph:chat 1'")
+        assert await names_of(acme) == before
+        added, replacement = re.findall(r"--thread '.*?'", str(refused.value))
+        await acme.coord(f"{erase} {added}" if is_ours else f"erase --yes {replacement}")
+        outside = [one for one in before if one.startswith("langgraph/")]
+        assert outside
+        assert await names_of(acme) == ([] if is_ours else outside)
+
+
 async def test_a_move_overwrites_nothing():
     async with tenants() as (acme, _):
         await saver(acme.client, "new")

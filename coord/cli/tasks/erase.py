@@ -28,7 +28,7 @@ lazy from coord.client.erasure.eraser import Eraser, IncompleteError
 lazy from coord.client.erasure.planning import Plan, Selection
 lazy from coord.client.keys.confinement import check_key, namespace_prefix
 lazy from coord.integrations.keys import thread_prefixes
-lazy from coord.integrations.prefixes import is_left_behind
+lazy from coord.integrations.prefixes import has_keys
 
 _SHOWN: Final = 10
 _REPORT_S: Final = 5.0
@@ -175,19 +175,19 @@ async def _in_namespace(
     found = list(prefixes or ())
     for prefix in found:
         check_key(client._core, prefix)
+    home = namespace_prefix(client._core)
+    found += [one for thread in threads or () for one in thread_prefixes(thread, home)]
     for thread in threads or ():
-        own, plain = (
-            thread_prefixes(thread, namespace_prefix(client._core)),
-            thread_prefixes(thread),
-        )
-        if own != plain and await is_left_behind(client, own[1], plain[1]):
+        plain = thread_prefixes(thread)[1]
+        if plain not in found and await has_keys(client, plain):
             adapter, _, name = thread.partition(":")
-            option = cited("", ("--thread", f"{adapter}@{adapter}/:{name}"))
-            raise CommandError(
-                f"nothing was erased, because thread {thread!r} is stored outside the namespace. "
-                f"If it is this tenant's, pass {option}"
+            outside, inside = (
+                cited("", ("--thread", f"{adapter}@{one}{adapter}/:{name}")) for one in ("", home)
             )
-        found += own
+            raise CommandError(
+                f"nothing was erased, because thread {thread!r} has keys outside the namespace. "
+                f"If they are this tenant's, add {outside}. Otherwise name the thread as {inside}"
+            )
     return found
 
 
