@@ -5,11 +5,14 @@ import everything, and any mix of tests could run at the same time. `-n 0` turns
 
 from __future__ import annotations
 
+import fcntl
+import itertools
 import os
 import signal
 import sys
 import time
-from contextlib import suppress
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -104,6 +107,34 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
         os.environ.setdefault("PYTHONHASHSEED", "0")
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     os.environ.setdefault("PYTHONPYCACHEPREFIX", str(Path(sys.prefix, "bytecode")))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
+    """Let only as many workers collect concurrently as there are CPUs. In a fresh clone, workers
+    that import a module at the same time each compile it, whereas later ones find it cached."""
+    option = session.config.option
+    # No test starts until all workers have collected, and importing the frameworks takes longest.
+    is_exempt = _own is None or (_own == "adapters" and (option.all or option.long))
+    with nullcontext() if is_exempt else _cpu_slot(Path(option.basetemp).parent):
+        return (yield)
+
+
+@contextmanager
+def _cpu_slot(folder: Path) -> Iterator[None]:
+    """Hold one of the lock files that the workers of a run share, of which each CPU has one."""
+    for number in itertools.cycle(range(os.process_cpu_count() or 1)):
+        with (folder / f"collection-{number}.lock").open("w") as file:
+            try:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                time.sleep(0.02)
+                continue
+            try:
+                yield
+            finally:
+                fcntl.flock(file, fcntl.LOCK_UN)  # a forked child would keep the lock
+            return
 
 
 def pytest_ignore_collect(collection_path: Path) -> bool | None:
