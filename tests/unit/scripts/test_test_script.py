@@ -26,6 +26,9 @@ def pytest_addoption(pluginmanager):
         pluginmanager.import_plugin(f"tests.support.suite.{name}")
     groups = pluginmanager.getplugin("tests.support.suite.groups").GROUPS
     groups.update({name: dataclasses.replace(one, workers=1) for name, one in groups.items()})
+    if not os.path.exists("all-groups"):  # each group costs a process
+        for name in groups.keys() - {"clusters", "adapters", "units"}:
+            del groups[name]
 @pytest.fixture(autouse=True)
 def log(request):
     with open("ran", "a") as file:
@@ -64,6 +67,7 @@ FILES = {
     "tests/architecture/test_import_arrows.py": LAYERS,
     **{f"tests/{folder}/test_it.py": THREE for folder in FOLDERS},
 }
+ALL_GROUPS = {"all-groups": ""}
 ENVIRONMENT = {"PATH": os.environ["PATH"], "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
 PYTEST = ".venv/bin/python -m pytest"
 QUICK = {f"{folder}::quick" for folder in FOLDERS[1:]}
@@ -132,7 +136,7 @@ def test_a_full_run_can_leave_out_what_the_quick_run_has_passed(clone):
 
 @pytest.mark.slow
 def test_each_group_has_its_own_workers_and_any_failure_fails_the_run(clone):
-    write(clone, {"tests/integration/test_wrong.py": "def test_it(): assert False"})
+    write(clone, {"tests/integration/test_wrong.py": "def test_it(): assert False", **ALL_GROUPS})
     done = run(clone, "scripts/test --all --record-durations")
     assert (done.returncode, done.stdout.splitlines()[-1][:19]) == (1, "1 failed, 14 passed")
     assert re.findall(r"^(\w+) +\d+ s, +\d+ s of CPU", done.stdout, re.MULTILINE) == [*GROUPS]
@@ -174,7 +178,7 @@ def test_last_failed_repeats_tests_of_any_kind_and_nothing_else(clone):
 def test_a_group_waits_for_the_one_before_it_and_a_slower_file_is_named(clone):
     burn = "import time\ndef test_a():\n end = time.process_time() + 3.2\n"
     burn += " while time.process_time() < end: pass\n"
-    write(clone, {"tests/e2e/test_it.py": burn + THREE})
+    write(clone, {"tests/e2e/test_it.py": burn + THREE, **ALL_GROUPS})
     done = run(clone, "scripts/test --all --record-durations")
     assert "slower than recorded: tests/e2e/test_it.py took" in done.stdout, done.stdout
     assert re.search(r" 3\.\d tests/e2e/test_it.py\n", (clone / "tests/durations.txt").read_text())
