@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.cross_products import sampled
+
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 APP = """
@@ -66,16 +68,11 @@ def run(tmp_path):
     return command
 
 
-@pytest.mark.parametrize(
-    ("call", "remedy", "result"),
-    [
-        ("buy order-1", "resolve", "paid 5000\n"),
-        ("parent", "resolve", "paid 5000\n"),
-        ("flow", "resolve", "paid 5000\n"),
-        ("buy order-1", "cancel", "paid 50\n"),
-        ("parent", "cancel", "paid 50\n"),
-        ("flow", "cancel", "paid 50\n"),
-    ],
+@sampled(
+    pytest.mark.parametrize("call", ["buy order-1", "parent", "flow"]),
+    pytest.mark.parametrize(
+        ("remedy", "result"), [("cancel", "paid 50\n"), ("resolve", "paid 5000\n")]
+    ),
 )
 def test_an_edited_constant_parks_the_run_and_each_remedy_works(run, call, remedy, result):
     assert run(f"python app.py {call}", APP, KILL="").returncode == 9

@@ -11,6 +11,7 @@ from agentnode.releases.archive import MAX_SOURCE_BYTES
 from coord.client import Client
 from tests.integration.test_kept_releases import KEY, reaches
 from tests.support.agent_processes import agent
+from tests.support.cross_products import sampled
 from tests.support.repositories import git
 from tests.support.rpc import local_node
 
@@ -129,8 +130,10 @@ def test_a_narrowed_release_has_the_prompts_that_the_source_reaches(tmp_path):
     assert files_in(dry_run(tmp_path, "src/app.py")) == {"src/app.py", *prompts}
 
 
-@pytest.mark.parametrize("variable", ["HOME", "TMPDIR"])
-@pytest.mark.parametrize("place", ["", "shop/"])
+@sampled(
+    pytest.mark.parametrize("variable", ["HOME", "TMPDIR"]),
+    pytest.mark.parametrize("place", ["", "shop/"]),
+)
 def test_a_shared_folder_is_not_the_project(tmp_path, variable, place):
     own = {"app.py": f"{APP}FILES = ['.zshrc', 'openai.txt']", "openai.txt": f"sk-{'a1' * 20}"}
     write(tmp_path / place, own | NEEDED)

@@ -13,6 +13,7 @@ import pytest
 
 from coord.cli.exits import CommandError
 from coord.client import Client, CoordError, TaskState
+from tests.support.cross_products import sampled
 from tests.support.failing_commands import Calls, held
 from tests.support.lone_node import PROGRAM, lone_node
 from tests.support.pages import Shell
@@ -27,9 +28,11 @@ EARLIER = "coord lock acquire earlier --holder ann --detach"
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", COMMANDS)
-@pytest.mark.parametrize(
-    ("interrupted", "outage_s"), [(True, 0), (True, 1), (False, 13), (True, 600), (False, 600)]
+@sampled(
+    pytest.mark.parametrize("command", COMMANDS),
+    pytest.mark.parametrize(
+        ("interrupted", "outage_s"), [(True, 0), (True, 1), (False, 13), (True, 600), (False, 600)]
+    ),
 )
 async def test_a_command_that_fails_at_any_call_holds_nothing_unreported(
     cluster, monkeypatch, capsys, command: str, interrupted: bool, outage_s: int

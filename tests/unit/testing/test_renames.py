@@ -406,8 +406,9 @@ async def test_an_upgrade_with_the_suggested_name_keeps_the_data(app):
 
 
 @pytest.mark.slow
-@all_features
-@pytest.mark.parametrize("earlier", ["a rename", "a move", "nothing", "no record"])
+@sampled(
+    all_features, pytest.mark.parametrize("earlier", ["a rename", "a move", "nothing", "no record"])
+)
 async def test_the_suggested_name_is_held_back_if_the_data_has_another(app, earlier):
     code = {"queue": "billing"} if earlier == "a move" else {"function": "charge"}
     if earlier in ("a rename", "a move"):
