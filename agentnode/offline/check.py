@@ -86,6 +86,8 @@ class Report(Runs):
     to keep, each parked run has a plan, or is excluded for a reason."""
 
     dead: Runs = field(default_factory=Runs)
+    # For each version or release in `Check.moved`: the verdicts of its unfinished runs.
+    moved: dict[str, Counter[Verdict]] = field(default_factory=dict)
     errors: list[str] = field(default_factory=list)  # what is certain to stop a run
     warnings: list[str] = field(default_factory=list)
     held_back: list[str] = field(default_factory=list)  # why, for each declaration
@@ -143,6 +145,7 @@ class Check:
     async def run(self, on_progress: Callable[[int, int], object] = lambda *_: None) -> Report:
         """Check every run, and report how many of how many are done. Raises CoordError."""
         self.fallbacks = Fallbacks(self.client, self.registry, self.entry)
+        self.report.moved = {name: Counter() for name in self.moved}
         await self._check_source()
         is_moving = await self._check_owners()
         total = await self._count(is_moving=is_moving)
@@ -294,6 +297,9 @@ class Check:
 
     async def _check_task(self, info: TaskInfo) -> None:
         found, runs = await self._judge(info)
+        if not _is_dead(info):
+            for name in self.report.moved.keys() & {info.release, pinned_version(info)}:
+                self.report.moved[name][found.verdict] += 1
         if found.verdict == "behind" and (await self.fallbacks.of(info.release)).unpack:
             is_dead, is_pinned = runs is self.report.dead, await self._needs_release(info)
             deferred = _Deferred(info.spec.type, is_dead, is_pinned, found.cause)

@@ -102,6 +102,10 @@ def check_text(report: Report, queues: Sequence[str], module: str) -> str:
     lines = [f"Checked {_checked(report, 'run')} in {', '.join(queues)}."]
     has_only_skipped = 0 < report.counts["skipped"] == report.counts.total()
     lines += _verdict_lines(report, always=() if has_only_skipped else ("continue", "parked"))
+    lines += [
+        f"Fitting this code: {counts['continue']:,} of {counted(counts.total(), 'run')} of {name}."
+        for name, counts in report.moved.items()
+    ]
     if report.dead.counts:
         lines.append(f"Also checked {_checked(report.dead, 'dead run')}. After a retry:")
         lines += _verdict_lines(report.dead)
@@ -148,6 +152,7 @@ def check_json(report: Report, queues: Sequence[str]) -> dict[str, Any]:
         "queues": list(queues),
         **_runs_json(report),
         "dead": _runs_json(report.dead),
+        **({"moved": report.moved} if report.moved else {}),
         "held_back": report.held_back,
         "errors": report.errors,
         "warnings": report.warnings,

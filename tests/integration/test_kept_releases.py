@@ -348,7 +348,7 @@ async def test_a_run_with_paths_moves_to_a_release_in_another_folder(client, tmp
         folder = tmp_path / "deploy-second"
         command = [sys.executable, "-m", "agentnode", "check", "app.py", "--move-from", old]
         said = await asyncio.to_thread(subprocess.check_output, command, cwd=folder, env=env)
-        assert b"would continue" in said
+        assert f"Fitting this code: 3 of 3 runs of {old}.".encode() in said
         assert b"would stay" not in said
         await advance(ids[0], "go")
         [new] = [one.name for one in await client.deployments.releases() if one.name != old]

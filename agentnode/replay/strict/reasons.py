@@ -32,8 +32,9 @@ _IF_CLIENT: Final = (
     " with @agentnode.service"
 )
 _IF_PINNED: Final = (
-    "The run is pinned to its release, so a deploy does not change its code. Restore any library or"
-    " setting that has changed, or give it other code with `coord task retry --latest`"
+    "The run is pinned to its release, so a deploy does not change its code. If it is parked,"
+    " restore any library or setting that has changed, or give it other code with"
+    " `coord task retry ID --latest`"
 )
 _IF_CLOCK: Final = "A rollback helps only if a deploy has changed that argument"
 _AMBIGUOUS: Final = (

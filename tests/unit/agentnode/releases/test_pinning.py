@@ -8,6 +8,7 @@ from types import FunctionType, SimpleNamespace
 import pytest
 
 from agentnode import Agent, Context, Retry, days
+from agentnode.offline.text import check_text
 from coord.client import CoordError
 from tests.support.offline import checked, verdicts
 from tests.support.pages import Shell
@@ -192,6 +193,19 @@ async def test_each_turn_gets_the_code_that_runs_when_its_first_message_arrives(
     assert ledger == [*"aacc"]
 
 
+async def test_the_check_of_a_move_counts_only_that_releases_runs_as_fitting(site):
+    old = await site.deploy(shop("a"))
+    await site.client.tasks.submit("other", b"", type="remote")  # the check needs every queue
+    await site.start()
+    await site.deploy(agent := shop("b", prompt="edited"))
+    await site.start()
+    report = await checked(site.client, agent, moved=[old, "mistyped"])
+    assert report.counts.total() == 2
+    said = check_text(report, ["default"], "app.py")
+    assert f"Fitting this code: 0 of 1 run of {old}." in said
+    assert "Fitting this code: 0 of 0 runs of mistyped." in said
+
+
 async def test_a_move_takes_one_run_or_all_and_leaves_those_that_do_not_fit(site):
     old = await site.deploy(shop("a"))
     await site.client.tasks.submit("other", b"", type="remote")  # the check needs every queue
@@ -303,7 +317,7 @@ async def test_a_pinned_run_is_not_told_to_roll_back_its_code(site, is_replaced)
     if is_replaced:
         await site.deploy(shop("b"))
     reason = await site.go(task)
-    assert "`coord task retry --latest`" in reason
+    assert "`coord task retry ID --latest`" in reason
     assert "ctx.patched" not in reason
     for command in "explain", "get":
         said = await site.run(f"coord task {command} {task}")

@@ -260,7 +260,7 @@ async def test_a_changed_setting_parks_the_run_until_it_is_restored(site):
     task = await site.start()
     settings["tone"] = "!"
     await site.deploy(new := shop("warm"), workers=3)
-    assert "Restore any library or setting" in await site.go(task)
+    assert "restore any library or setting" in await site.go(task)
     revision = (await site.client.tasks.get(task)).mod_revision
     await site.wait(120)
     assert (await site.client.tasks.get(task)).mod_revision == revision
