@@ -10,7 +10,7 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import FieldDescriptor
 
 from coord.client import InvalidArgumentError
-from coord.pb import output_pb2, task_pb2, workflow_pb2
+from coord.pb import output_pb2, scheduling_pb2, task_pb2, workflow_pb2
 from coord.web.api import fields
 from coord.web.api.json_reader import read_message, split_documents
 from coord.web.api.json_writer import write_message
@@ -163,3 +163,21 @@ def test_the_document_has_the_comments_of_the_proto_files() -> None:
     token = described["components"]["schemas"]["ClaimedTask"]["properties"]["fencing_token"]
     assert token["type"] == "string"
     assert "heartbeat" in token["description"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "hard", "checked"),
+    [
+        ({}, False, True),
+        ({"hard": None}, False, True),
+        ({"hard": True}, True, False),
+        ({"hard": False}, False, False),
+        ({"checked": False}, False, False),
+        ({"hard": False, "checked": True}, False, True),
+    ],
+)
+def test_a_budget_is_checked_unless_it_names_its_kind(kind, hard, checked):
+    body = json.dumps({"name": "tokens", "budget": {"amount": 5, **kind}}).encode()
+    budget = read_message(body, scheduling_pb2.SetLimitRequest).budget
+    assert budget == scheduling_pb2.Budget(amount=5, hard=hard, checked=checked)
+    assert not read_message(b'{"slots": 1}', scheduling_pb2.SetLimitRequest).HasField("budget")

@@ -33,6 +33,7 @@ _SPACE: Final = re.compile(r"[ \t\r\n]*")
 _INTEGER: Final = re.compile(r"-?[0-9]{1,20}")
 _NOT_FINITE: Final = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
 _STRATEGY_FIELDS: Final = ("concurrency_strategy", "exclusive")
+_BUDGET_KINDS: Final = ("hard", "checked")
 _SCALARS: Final = json.JSONDecoder()
 _SKIPPER: Final = json.JSONDecoder(parse_int=len, parse_float=len, object_pairs_hook=len)
 _CHUNK_FORMATS: Final = {
@@ -117,7 +118,9 @@ class _Reader:
         # The default, false, would reject the approval for good.
         if message.DESCRIPTOR.name == "DecideRequest" and "approve" not in given.values():
             raise _wrong("approve", "is required: true to approve, or false to reject")
-        # Unlike protobuf's encoding, JSON shows whether a strategy was chosen.
+        # Unlike protobuf's encoding, JSON shows whether a strategy or a soft budget was chosen.
+        if message.DESCRIPTOR.name == "Budget":
+            message.checked |= all(known[name][0] not in given for name in _BUDGET_KINDS)
         if message.DESCRIPTOR.name == "Needs" and message.concurrency_limit == 1:
             message.exclusive |= all(known[name][0] not in given for name in _STRATEGY_FIELDS)
 

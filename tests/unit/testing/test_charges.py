@@ -2,6 +2,7 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 
 import pytest
 from structlog.testing import capture_logs
@@ -226,3 +227,25 @@ async def test_a_workflow_stops_at_its_own_budget_and_at_that_around_it(cluster,
     assert len(paid) == 2
     for name in ("chat/budget", "support/budget"):
         assert [key.spent for key in await cluster.client.limits.keys(name)] == [1_200]
+
+
+@pytest.mark.parametrize(("is_limited", "expected"), [(False, 1_000), (True, 300)])
+async def test_only_a_limit_block_stops_a_run_that_charges(cluster, is_limited, expected):
+    agent = Agent()
+
+    @agent.task()
+    async def think(ctx: Context) -> None:
+        async def model(turn: int) -> None:
+            async with ctx.limit("usd", 100) if is_limited else nullcontext():
+                ctx.charge("usd", 100)
+
+        for turn in range(10):
+            await ctx.step(model, turn)
+
+    await cluster.client.limits.set("usd", budget=Amount(300, hard=True))
+    cluster.work(agent)
+    handle = await think.submit()
+    await cluster.advance(seconds=60)
+    assert await spent(cluster) == expected
+    await cluster.client.limits.set("usd", budget=Amount(1_000, hard=True))
+    await handle.result()

@@ -119,9 +119,9 @@ export type Budget = Message<"coord.v1.Budget"> & {
   hard: boolean;
 
   /**
-   * The same, but a request reserves its expected cost. The SDK and the CLI set this by default. A
-   * budget with neither is soft: it only keeps tasks from starting. Ignored with `hard`, and by a
-   * cluster that is not fully upgraded.
+   * The same, but a request reserves its expected cost. The SDK, the CLI and the HTTP API set this
+   * unless you choose a kind, as with `"hard": false`. A budget with neither is soft: it only keeps
+   * tasks from starting. Ignored with `hard`, and by a cluster that is not fully upgraded.
    *
    * @generated from field: bool checked = 6;
    */
