@@ -184,7 +184,7 @@ class ReleaseRunner:
         if claim.is_bound:
             return replace(ending, rejected_by=self._own.archive.manifest.name)
         reason = ending.reason.partition(". ")[0]
-        if ending.cause != ReturnCause.LOST_LOCK:
+        if ending.cause not in (ReturnCause.LOST_LOCK, ReturnCause.STALE_OUTCOME):
             reason = (
                 "the run does not fit it, so a setting or a file outside the release may"
                 f" have changed ({reason})"

@@ -24,6 +24,7 @@ from agentnode.base.ports import (
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.handler.workflow_input import Page
 from coord.client import LimitBudget, Rate
+from coord.client.journal_types import LostKeyHandover
 from coord.client.types import SparedTask
 from coord.pb.workflow_pb2 import Commit, WorkflowDefinition, WorkflowPart
 
@@ -125,12 +126,15 @@ def _entry(fields: dict[str, Any]) -> JournalEntry:
 
 def _handover_to_json(left: Handover) -> dict[str, Any]:
     lists = {name: [entry_to_json(one) for one in getattr(left, name)] for name in _ENTRIES}
-    return {**left._asdict(), **lists}
+    lost = {"key_lost_at": left.key_lost_at} if isinstance(left, LostKeyHandover) else {}
+    return {**left._asdict(), **lists, **lost}
 
 
 def _handover_from_json(fields: dict[str, Any]) -> Handover:
     lists = {name: tuple(entries_from_json(fields[name])) for name in _ENTRIES}
-    return Handover(**{**fields, **lists})
+    fields = {**fields, **lists}
+    key_lost_at, left = fields.pop("key_lost_at", 0), Handover(**fields)
+    return LostKeyHandover.of(left, key_lost_at) if key_lost_at else left
 
 
 def outcome_to_json(outcome: Outcome) -> dict[str, Any]:

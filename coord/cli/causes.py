@@ -224,12 +224,13 @@ async def _decisions(client: Client, task: AnyRun) -> str:
             f" with repeatable=True,{move} and explain this task again ({_REMOVE_REPEATABLE})"
         )
     if can_help(change, rerun=False, is_named=True):
-        since = " after the lock's other holder, or no write depends on them" if is_old else ""
+        since = " after the other holder, or no write depends on them" if is_old else ""
         choices.append(choice(f"{keep_condition(change.cause)}{since}, ", rerun=False))
     is_lock = change.cause == ReturnCause.LOST_LOCK
     may_help = change.discards or change.passes or change.signals or not choices
     if may_help and can_help(change, rerun=True, is_named=True):
-        when = "the block may be repeated" if is_lock else "the changed calls must run again"
+        when = "the steps may be repeated" if is_old else "the changed calls must run again"
+        when = "the block may be repeated" if is_lock else when
         choices.append(choice(f"if {when}, ", rerun=True))
     changed = "a setting or a library" if is_pinned(task) else "the code"
     undo = "" if change.cause in NOT_CAUSED_BY_CODE else f"undo any change to {changed}, or "

@@ -155,6 +155,25 @@ class Handover(NamedTuple):
     locks: tuple[tuple[int, int], ...] = ()
 
 
+class LostKeyHandover(Handover):
+    """The handover of a task whose exclusive concurrency key another task has taken, under the
+    fencing token `key_lost_at`. A new field would break the programs that unpack a handover."""
+
+    key_lost_at: int
+
+    @classmethod
+    def of(cls, left: Handover, key_lost_at: int) -> LostKeyHandover:
+        """Return a copy of `left` with this token."""
+        copy = cls(*left)
+        copy.key_lost_at = key_lost_at
+        return copy
+
+    def _replace(self, **fields: Any) -> LostKeyHandover:
+        return self.of(super()._replace(**fields), self.key_lost_at)
+
+    __replace__ = _replace  # for `copy.replace`
+
+
 class RunChange(NamedTuple):
     """Why a run is parked after a change of its code, and what `Tasks.resolve` does with it. `note`
     is the number of the journal entry that describes the change. Entries come without outcomes.

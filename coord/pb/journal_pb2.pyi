@@ -239,7 +239,7 @@ class RetryChildResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., retried: _Optional[bool] = ...) -> None: ...
 
 class Handover(_message.Message):
-    __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects", "wait_key", "wait_deadline_ms", "locks")
+    __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects", "wait_key", "wait_deadline_ms", "locks", "key_lost_at")
     WORKER_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
@@ -250,6 +250,7 @@ class Handover(_message.Message):
     WAIT_KEY_FIELD_NUMBER: _ClassVar[int]
     WAIT_DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
     LOCKS_FIELD_NUMBER: _ClassVar[int]
+    KEY_LOST_AT_FIELD_NUMBER: _ClassVar[int]
     worker: str
     attempt: int
     reason: str
@@ -260,7 +261,8 @@ class Handover(_message.Message):
     wait_key: str
     wait_deadline_ms: int
     locks: _containers.RepeatedCompositeFieldContainer[LockBlock]
-    def __init__(self, worker: _Optional[str] = ..., attempt: _Optional[int] = ..., reason: _Optional[str] = ..., ended_unix_ms: _Optional[int] = ..., journal_length: _Optional[int] = ..., journal: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., open_effects: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., wait_key: _Optional[str] = ..., wait_deadline_ms: _Optional[int] = ..., locks: _Optional[_Iterable[_Union[LockBlock, _Mapping]]] = ...) -> None: ...
+    key_lost_at: int
+    def __init__(self, worker: _Optional[str] = ..., attempt: _Optional[int] = ..., reason: _Optional[str] = ..., ended_unix_ms: _Optional[int] = ..., journal_length: _Optional[int] = ..., journal: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., open_effects: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., wait_key: _Optional[str] = ..., wait_deadline_ms: _Optional[int] = ..., locks: _Optional[_Iterable[_Union[LockBlock, _Mapping]]] = ..., key_lost_at: _Optional[int] = ...) -> None: ...
 
 class LockBlock(_message.Message):
     __slots__ = ("block", "fencing_token")

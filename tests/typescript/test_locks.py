@@ -1,5 +1,7 @@
 """`ctx.lock` of a TypeScript worker, with Python runs and an operator."""
 
+import json
+
 import pytest
 
 from agentnode import Agent, Context
@@ -65,6 +67,26 @@ async def test_a_run_that_has_lost_its_lock_parks_until_it_is_rerun(address, cli
     # A fork is refused after any request that has no release.
     fork = await client.tasks.fork(loser, after=len(await client.journal.read(loser)))
     assert await result(client, fork.task_id) == 2
+
+
+@pytest.mark.parametrize(("rerun", "count"), [(True, 2), (False, 1)])
+async def test_a_run_that_has_lost_its_key_parks(address, client, workers, rerun, count):
+    workers.start(address)
+    runs, payload = [], json.dumps(workers.queue).encode()
+    for _ in range(2):
+        options = {"type": "incrementUnlocked", "concurrency_key": "k"}
+        runs.append((await client.tasks.submit(workers.queue, payload, **options)).task_id)
+    loser, other = runs
+    await reach(client, loser, is_suspended)
+    await client.tasks.cancel(loser)
+    await client.tasks.signal(other, "go")
+    assert await result(client, other) == 1
+
+    await client.tasks.retry(loser)
+    await reach(client, loser, lambda task: task.return_cause == "STALE_OUTCOME")
+    await client.tasks.resolve(loser, rerun=rerun, keep=not rerun)
+    await client.tasks.signal(loser, "go")
+    assert await result(client, loser) == count
 
 
 async def test_a_rerun_does_not_silently_keep_an_old_read(address, client, workers):

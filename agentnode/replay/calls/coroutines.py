@@ -24,6 +24,7 @@ from agentnode.interpreter.timers import Timer
 from agentnode.replay.calls import pausing
 from agentnode.replay.calls.asides import keep_unread, unread_value
 from agentnode.replay.calls.events import WaitOptions, duration_of
+from agentnode.replay.calls.locks import outdated
 from agentnode.replay.calls.retry_policy import Policy
 from agentnode.replay.calls.tries import Tries
 from agentnode.replay.execution import timeouts
@@ -268,7 +269,7 @@ class DurableCall:
             await self._replay_changes(recorded)
         else:
             await self._await_turn(recorded.position)
-        if run.locks is not None and (problem := run.locks.outdated(self._call, recorded)):
+        if (run.locks or run.has_lost_key) and (problem := outdated(run, self._call, recorded)):
             await run.refuse(self._origin, *problem)
         self._outcome = recorded.entry.outcome
         value = await read_recorded(run, self._origin, recorded.entry, read)

@@ -30,6 +30,8 @@ Three rules follow:
    call, when another branch waits for that lock, or when the run suspends. Every release also waits
    until the threads and commands of its block have stopped: see `agentnode.base.work.activity`.
 
+An exclusive concurrency key can be lost like a lock, but has no block: see the function `outdated`.
+
 docs/internals/replay.md#locks follows a retried step through a block."""
 
 from __future__ import annotations
@@ -54,7 +56,7 @@ from agentnode.replay.execution.run import Run
 from agentnode.replay.journal.call import CHILD, Call, Kind
 from agentnode.replay.journal.slots import Recorded, Slot
 from agentnode.replay.journal.store import insist
-from coord.client.journal_types import JournalCall
+from coord.client.journal_types import JournalCall, LostKeyHandover
 from coord.client.primitives.run_locks import exit_lock
 from coord.common import clock
 from coord.common.advice import cited
@@ -87,6 +89,11 @@ _SURVIVED: Final = (
     " took lock {name!r} again. If the block bases no write on that outcome, --keep continues with"
     " it. Otherwise cancel the task, and submit it again"
 )
+_LOST_KEY: Final = (
+    "another task has taken its concurrency key in the meantime (at revision {revision}), and may"
+    " have changed what it had read. Check what the run has done so far. --rerun repeats its steps,"
+    " including their writes, and --keep continues with their recorded outcomes"
+)
 _COLLECTING: Final = re.compile(r"child \S+ (wait|outcome) \d+")  # see `ChildCall._key`
 _RERAN: Final = b'"rerun"'
 _FORK: Final = "Then start before the block with {fork}"
@@ -106,6 +113,21 @@ def _may_be_read(call: Call, entry: JournalEntry) -> bool:
     if entry.detail:
         return call.identity.startswith(("board.update", "board.compare_and_set"))
     return entry.outcome != b"null"
+
+
+def outdated(
+    run: Run, call: Call, recorded: Recorded
+) -> tuple[str, JournalEntry | None, ReturnCause] | None:
+    """Return why a call may not replay its outcome, because the run's exclusive concurrency key or
+    a lock has had another holder since. Any step counts, because `None` can be out of date too."""
+    left, entry = run.held.claim.handover, recorded.entry
+    if isinstance(left, LostKeyHandover) and entry.fencing_token < left.key_lost_at:
+        is_step = call.kind is Kind.STEP and not (call.internal or entry.detail)
+        may_be_old = is_step or (call.kind is not Kind.WAIT and _may_be_read(call, entry))
+        reason = _LOST_KEY.format(revision=left.key_lost_at)
+        if may_be_old and not (run.is_kept(reason) or run.held.claim.is_spared):
+            return reason, entry, ReturnCause.STALE_OUTCOME
+    return None if run.locks is None else run.locks.outdated(call, recorded)
 
 
 @dataclass(slots=True, eq=False)

@@ -15,6 +15,7 @@ from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import PermanentError, TaskCancelledError, TaskSuspended
 from agentnode.replay.calls import pausing
 from agentnode.replay.calls.asides import keep_unread, unread_value
+from agentnode.replay.calls.locks import outdated
 from agentnode.replay.calls.retry_policy import Policy
 from agentnode.replay.calls.tries import Tries
 from agentnode.replay.execution.branches import Origin
@@ -131,7 +132,7 @@ class BlockingCall:
         self._run.replayed(recorded.position)
         self._replay_changes(entry := recorded.entry)
         run, call = self._run, self._call
-        if run.locks is not None and (problem := run.locks.outdated(call, recorded)):
+        if (run.locks or run.has_lost_key) and (problem := outdated(run, call, recorded)):
             self._on_loop(run.refuse(self._origin, *problem))
         try:
             value = entry if as_entry else run.decode(call, entry.outcome)

@@ -61,7 +61,7 @@ from agentnode.replay.journal.project_paths import ProjectPaths, project_paths
 from agentnode.replay.journal.reads import SKIPPED_EFFECT, Reads
 from agentnode.replay.journal.slots import Note, Slot
 from agentnode.replay.journal.store import Journal, Written, insist
-from coord.client.journal_types import JournalCall, is_discarded
+from coord.client.journal_types import JournalCall, LostKeyHandover, is_discarded
 from coord.client.primitives.observers import Acquired
 from coord.common import clock
 from coord.common.causes import ReturnCause
@@ -94,6 +94,7 @@ class Run:
         self.permanent: tuple[type[BaseException], ...] = ()  # see `Handler`
         self.retrying: Any = None  # see `agentnode.replay.calls.retry_policy`
         self.locks: RunLocks | None = None
+        self.has_lost_key = type(held.claim.handover) is LostKeyHandover
         self.files: RunFiles | None = None
         self.entries: Sequence[JournalEntry] = ()  # those of earlier runs that count
         self.journal = Journal(held, services.journal)

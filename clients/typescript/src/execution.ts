@@ -48,7 +48,7 @@ export interface Services {
 export type Ending =
   | { type: "complete"; result: Buffer }
   | { type: "fail"; error: unknown }
-  | { type: "release" | "park" | "lost" | "gone"; reason: string };
+  | { type: "release" | "park" | "lost" | "gone"; reason: string; cause?: string };
 
 /** If the next attempt repeats this call because it has failed, it also repeats the call with the ID `repeats`. */
 export type Request = { id: string; role: Role; args?: string | undefined; repeats?: string } & (
@@ -244,7 +244,9 @@ export class Execution implements Owner {
       outcome: toJson(this.history.noteFor(difference), ""),
     };
     const reason = difference.reason + (difference.keep?.length ? "" : ". Resolving it with --keep has no effect");
-    within(undefined, () => this.journal.write([item], () => this.end({ type: "park", reason })));
+    within(undefined, () =>
+      this.journal.write([item], () => this.end({ type: "park", reason, cause: difference.cause ?? "" })),
+    );
   }
 
   /** Keeps the task from ending before an action that the handler may not await. */
@@ -290,7 +292,11 @@ export class Execution implements Owner {
         if (this.sessionLocks.size) warnOfSessionLock(this, this.claim, id, this.services.log);
       }
       const { record } = call;
-      const difference = record && (this.history.checkRecorded(marks, record) ?? this.#readBeforeLock(call, record));
+      const difference =
+        record &&
+        (this.history.checkRecorded(marks, record) ??
+          this.#readBeforeKey(record) ??
+          this.#readBeforeLock(call, record));
       if (difference) this.park(difference);
       marks.paid = record?.paid;
       call.backoff = record?.backoff;
@@ -442,6 +448,21 @@ export class Execution implements Owner {
       `\`coord task resolve ${this.claim.taskId} --rerun\`, which repeats the steps of all branches since the block ` +
       "began, or cancel the task";
     return from ? { reason, from } : { reason };
+  }
+
+  /** While the task was dead, cancelled or paused, another one may have held its exclusive concurrency key. */
+  #readBeforeKey(record: Recorded): Difference | undefined {
+    const lostAt = this.claim.handover?.keyLostAt;
+    if (!lostAt || (record.token ?? lostAt) >= lostAt) return undefined;
+    const keep = `before its key ${lostAt}`;
+    const isStep = record.role === "step" && record.outcome !== undefined;
+    const hasValue = record.role === "child" || !["", "null"].includes(record.effect?.value?.toString() ?? "");
+    if (!(isStep || hasValue) || this.history.isKept(keep)) return undefined;
+    const reason =
+      `another task has taken its concurrency key in the meantime (at revision ${lostAt}), and may have changed what ` +
+      "it had read. Check what the run has done so far. --rerun repeats its steps, including their writes, and " +
+      "--keep continues with their recorded outcomes";
+    return { reason, from: record, keep: [keep], cause: "STALE_OUTCOME" };
   }
 
   /** A rerun keeps effects and children, so a block that has taken its lock again may get an old value from one. */

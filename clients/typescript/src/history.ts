@@ -40,6 +40,8 @@ export interface Recorded extends Marks {
   number: number;
   /** The number of the entry at which the handler observed the outcome. */
   position: number;
+  /** The fencing token of its latest entry, unless it is a wait. */
+  token?: bigint;
   /** Undefined for a step with a `backoff`, and for an effect whose end no handler has observed. */
   outcome?: Outcome | undefined;
   /** Of a step whose failures so far were all retried by `ctx.retrying`. */
@@ -55,6 +57,8 @@ export interface Difference {
   reason: string;
   from?: Recorded;
   keep?: string[];
+  /** The code for `reason`. Without one, the cluster derives it. */
+  cause?: string;
 }
 
 /** The JSON that `coord task resolve` reads. */
@@ -66,6 +70,7 @@ interface Note {
   signals: string[];
   passes: number[];
   keep?: string[];
+  cause?: string;
 }
 
 export const SEPARATOR = "\x1f";
@@ -242,10 +247,12 @@ export class History {
   }
 
   /** Returns what `coord task resolve` shows and does. A rerun never discards an effect or a child. */
-  noteFor({ reason, from, keep = [] }: Difference): Note {
+  noteFor({ reason, from, keep = [], cause }: Difference): Note {
     const note: Note = { reason, pairs: [], later: [], drop: [], signals: [], passes: [], keep };
+    if (cause) note.cause = cause;
     if (!from) return note;
-    if (keep.length && !this.#unreached.has(from.id)) note.pairs.push({ call: from.id, recorded: from.number });
+    if (keep.length && !cause && !this.#unreached.has(from.id))
+      note.pairs.push({ call: from.id, recorded: from.number });
     for (const { number, state, key, signal, marks } of this.#entries) {
       const isWait = state === JournalState.WAITED || state === JournalState.TIMED_OUT;
       // The end of a child and the answer for a lock are sent only once.
@@ -294,6 +301,7 @@ export class History {
       if (!record || record.backoff) record = { ...marks, number: record?.number ?? number, position: number };
       records.set(marks.id, record);
       record.position = number;
+      record.token = entry.fencingToken;
       if (state !== JournalState.STEP)
         record.effect = { value: state === JournalState.EFFECT_DONE ? value : undefined };
       else if (key.includes(`${SEPARATOR}failed;`)) {

@@ -15,7 +15,7 @@ export type Item = pb.Init<typeof pb.JournalItemSchema>;
 export type Writes = Batcher<Item, pb.JournalResult>;
 
 /** A journal entry, with the types that the replay computes with. */
-export interface Entry extends Pick<pb.JournalEntry, "state" | "key" | "signal" | "detail" | "marks"> {
+export interface Entry extends Pick<pb.JournalEntry, "state" | "key" | "signal" | "detail" | "marks" | "fencingToken"> {
   number: number;
   writtenUnixMs: number;
   outcome: Buffer;
@@ -99,16 +99,19 @@ export class Journal {
   }
 
   #learn(received: pb.JournalEntry[]): Entry[] {
-    const entries = received.map(({ number, state, key, signal, detail, marks, writtenUnixMs, outcome }) => ({
-      number: Number(number),
-      state,
-      key,
-      signal,
-      detail,
-      marks,
-      writtenUnixMs: Number(writtenUnixMs),
-      outcome: pb.bufferOf(outcome),
-    }));
+    const entries = received.map(
+      ({ number, state, key, signal, detail, marks, fencingToken, writtenUnixMs, outcome }) => ({
+        number: Number(number),
+        state,
+        key,
+        signal,
+        detail,
+        marks,
+        fencingToken,
+        writtenUnixMs: Number(writtenUnixMs),
+        outcome: pb.bufferOf(outcome),
+      }),
+    );
     for (const entry of entries) {
       if (entry.state === pb.JournalState.SIGNAL) this.unread.push(entry);
       this.length = entry.number;

@@ -134,7 +134,7 @@ export class Worker {
     this.#fail = batcher((items: (Lease & { error: string; retryable: boolean })[]) =>
       sessions.write(pb.Tasks.method.fail, { items }),
     );
-    this.#release = batcher((items: (Lease & { reason: string; rejectedBy: string })[]) =>
+    this.#release = batcher((items: (Lease & { reason: string; rejectedBy: string; cause?: string })[]) =>
       sessions.write(pb.Tasks.method.release, { items }),
     );
     const writes = batcher((items: Item[]) => sessions.write(pb.Journal.method.write, { items }));
@@ -360,7 +360,12 @@ export class Worker {
         const parks = ending.type === "park";
         if (parks) log(`task ${lease.taskId} is parked: ${ending.reason}`);
         sent = this.#release.send([
-          { ...lease, reason: (parks ? CHANGED : "") + ending.reason, rejectedBy: parks ? "typescript" : "" },
+          {
+            ...lease,
+            reason: (parks ? CHANGED : "") + ending.reason,
+            rejectedBy: parks ? "typescript" : "",
+            cause: ending.cause ?? "",
+          },
         ]);
       }
       const error = (await sent)[0]?.error;

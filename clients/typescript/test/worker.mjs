@@ -97,6 +97,12 @@ const handlers = {
       await ctx.step("write", (value) => client.put(name, String(value), { fence: grant }), count + 1);
       return count + 1;
     }),
+  async incrementUnlocked(ctx, name) {
+    const count = await ctx.step("read", async () => Number((await client.get(name))?.value ?? 0));
+    await ctx.waitFor("go");
+    await ctx.step("write", (value) => client.put(name, String(value)), count + 1);
+    return count + 1;
+  },
   readsInEffect: (ctx, name) =>
     ctx.lock(name, async () => {
       const value = await ctx.once("read", () => 7);

@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 
 from coord.client.durations import option_value
 from coord.client.family_types import NO_RELATIVES, Child, Parent, Relatives
-from coord.client.journal_types import Handover, JournalEntry, JournalState
+from coord.client.journal_types import Handover, JournalEntry, JournalState, LostKeyHandover
 from coord.client.scheduling_types import Blocker
 from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
@@ -278,7 +278,7 @@ def journal_entry(entry: journal_pb2.JournalEntry) -> JournalEntry:
 
 
 def handover_from(message: journal_pb2.Handover) -> Handover:
-    return Handover(
+    left = Handover(
         message.worker,
         message.attempt,
         message.reason,
@@ -290,6 +290,7 @@ def handover_from(message: journal_pb2.Handover) -> Handover:
         message.wait_deadline_ms,
         tuple((one.block, one.fencing_token) for one in message.locks),
     )
+    return LostKeyHandover.of(left, message.key_lost_at) if message.key_lost_at else left
 
 
 def _item_result(result: pb.ItemResult) -> ItemResult:

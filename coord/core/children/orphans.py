@@ -21,6 +21,7 @@ from coord.core.tasks.holding import mark_active
 from coord.core.tasks.lifecycle.ending import cancel
 from coord.core.tasks.lifecycle.waking import Wakeup, wake
 from coord.core.tasks.orphans import come_to_rest, must_rest, owner_of
+from coord.core.tasks.queues.exclusion import key_lost_at
 from coord.core.tasks.queues.turns import is_in_line, join_line
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.states import CANCELLED, DEAD, READY, SUSPENDED
@@ -166,7 +167,7 @@ def _lacks_exclusion(tables: TaskTables, caller: Task, link: Link) -> bool:
     wait = caller.wait if caller.state is SUSPENDED and not caller.parked else None
     if wait is not None and not any(name.startswith(LOCK_SIGNAL) for name in wait.names):
         return False
-    if key_of(caller) is not None and caller.lease is None:
+    if key_of(caller) is not None and (caller.lease is None or key_lost_at(tables, caller.serial)):
         return True
     rows, own = tables.locks.blocks.rows, [at for at in link.blocks if at[0] == caller.serial]
     return not all(at in rows and held_by_block(tables.locks, at, rows[at]) for at in own)

@@ -21,7 +21,7 @@ from coord.core.tasks.attempts.invariants import check_reservations
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, attempts_allowed
 from coord.core.tasks.parking import is_kept_from_workers, parked_reason
-from coord.core.tasks.queues.exclusion import is_holder
+from coord.core.tasks.queues.exclusion import former_holders, is_holder
 from coord.core.tasks.queues.indexes import KeyedTasks
 from coord.core.tasks.queues.quota import kept_tasks, taken_by_tasks
 from coord.core.tasks.queues.ranks import is_in_views, rank_of
@@ -55,6 +55,7 @@ def check(state: State) -> None:
     _check_finished(state)
     _check_retries(state)
     _check_gangs(state)
+    _check_released_keys(state)
     _check_account(state)
 
 
@@ -255,6 +256,14 @@ def _check_holders(state: State, queue: Queue, own: list[Task]) -> None:
     invariant(indexed == holders, "holders of exclusive keys", (indexed, holders))
     for key, serials in holders.items():
         invariant(queue.ready.keys[hold_name(key)].running == len(serials), "holders count", key)
+
+
+def _check_released_keys(state: State) -> None:
+    tables = state.task_tables
+    for serial in tables.released_keys:
+        invariant(serial in tables.tasks, "the task of a released key exists", serial)
+    indexed = tables.former_holders
+    invariant(indexed == former_holders(tables), "former holders of exclusive keys", indexed)
 
 
 def _check_concurrency_keys(queue: Queue, own: list[Task]) -> None:

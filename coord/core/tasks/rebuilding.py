@@ -20,7 +20,7 @@ from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_f
 from coord.core.tasks.orphans import must_rest
 from coord.core.tasks.parking import index_parked
 from coord.core.tasks.queues import ranks
-from coord.core.tasks.queues.exclusion import index_holder, is_holder
+from coord.core.tasks.queues.exclusion import former_holders, index_holder, is_holder
 from coord.core.tasks.queues.quota import count_namespaces
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_in_line, line_name
@@ -58,6 +58,7 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
             queue.known_keys.put(task.idempotency_key, task.serial)
         if task.given_back is not None:
             index_parked(tables, task)
+    tables.former_holders = former_holders(tables)
     _load_orders(tables)
     _load_accounts(tables)
     _enter_all(ctx, tables, queues, tasks)

@@ -49,6 +49,7 @@ from coord.core.tasks.extensions import (
     namespace_scope,
     queue_scope,
 )
+from coord.core.tasks.queues.exclusion import forget_release
 from coord.core.tasks.queues.records import Queue, Retained, Tombstone
 from coord.core.tasks.records import RETENTION_TIMER, TASK_TIMER, UNKNOWN_ATTEMPT, Task
 from coord.core.tasks.sparing import is_spared
@@ -364,6 +365,8 @@ def _remove(ctx: Context, tables: TaskTables, queue: Queue, serial: int) -> None
     tables.extensions.remove(serial)
     if tables.spared.size and serial in tables.spared:
         tables.spared.remove(serial)
+    if tables.released_keys.size:
+        forget_release(tables, task)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
     tables.prefixes.task_purged(serial)

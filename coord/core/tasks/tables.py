@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final, TypeVar
 
+from coord.common.records import NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name
@@ -62,6 +63,13 @@ T = TypeVar("T")
 _MAX_SHARED: Final = 4_096
 
 
+class ReleasedKey(NamedTuple):
+    """The record of a task that has released its exclusive concurrency key before it completed."""
+
+    key: str  # empty once the task or another one has taken the key
+    lost_at: int  # the fencing token with which another task last took it over; 0: never
+
+
 class TaskTables:
     """Queues, their tasks, and the tombstones of purged tasks."""
 
@@ -80,6 +88,7 @@ class TaskTables:
         "family",
         "finished",
         "flows",
+        "former_holders",
         "history",
         "input_sizes",
         "key_holders",
@@ -96,6 +105,7 @@ class TaskTables:
         "queues",
         "recorder",
         "redrives",
+        "released_keys",
         "releases",
         "reorders",
         "retention_timers",
@@ -145,6 +155,10 @@ class TaskTables:
         self.namespace_quotas: Table[str, NamespaceQuota] = Table(
             "namespace_quotas", encode_namespace_quota, decode_namespace_quota, place=220
         )
+        # By the serials of their tasks: see `coord.core.tasks.queues.exclusion`.
+        self.released_keys: Table[int, ReleasedKey] = Table(
+            "released_keys", _released_row, _released_in, place=718
+        )
         self.declared = Declarations(scheduling.versions)  # its own domain lists its tables
         self.family = Family(self.tasks)  # `coord.core.children` lists its tables
         self.blobs = BlobStore()  # and `coord.core.attachments` these
@@ -167,6 +181,7 @@ class TaskTables:
         self.questions = Questions()  # see `coord.core.tasks.asking`
         # By queue and key: see `coord.core.tasks.queues.exclusion`.
         self.key_holders: dict[tuple[Name, str], tuple[int, ...]] = {}
+        self.former_holders: dict[tuple[Name, str], tuple[int, ...]] = {}  # of `released_keys`
         self.tasks_size = 0  # bytes of all tasks and tombstones: coord.core.tasks.accounting
         # Revision after which completed tasks are kept compactly, once it is known and asked for.
         self.compact_after: int | None = None
@@ -194,6 +209,7 @@ class TaskTables:
             self.retries,
             self.reorders,
             self.namespace_quotas,
+            self.released_keys,
         ]
 
     def task_here(self, ctx: Context, task_id: str) -> Task | None:
@@ -217,6 +233,14 @@ class TaskTables:
         if needs.demands is not None:
             needs = needs._replace(demands=self.share(needs.demands))
         return self.share(needs)
+
+
+def _released_row(serial: int, released: ReleasedKey) -> Row:
+    return (serial, *released)
+
+
+def _released_in(row: GivenRow) -> tuple[int, ReleasedKey]:
+    return row[0], ReleasedKey(row[1], row[2])
 
 
 def _spared_row(serial: int, _: bool) -> Row:

@@ -46,7 +46,7 @@ EXPIRING = {
         paused_runs held_tasks pending_cleanups active_descendants exited_runs covered_work
         orphans finishing_orphans
         cache_candidates lock_blocks lock_latest board_watches owned_blobs owned_prefixes
-        event_notices mailbox_failures type_waits spared_runs""",
+        event_notices mailbox_failures type_waits spared_runs released_keys""",
     "they go with their workflow": """
         workflow_nodes workflow_added workflow_items workflow_lists workflow_signals
         workflow_events workflow_outcomes workflow_releases board_history""",

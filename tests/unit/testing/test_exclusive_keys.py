@@ -8,8 +8,19 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Concurrency, Context, Node, PermanentError, key, minutes, service
+from agentnode import (
+    Agent,
+    Concurrency,
+    Context,
+    Node,
+    PermanentError,
+    TaskContext,
+    key,
+    minutes,
+    service,
+)
 from coord.client import ConcurrencyStrategy, TaskSpec, TaskState
+from coord.common.causes import ReturnCause
 from coord.core.base.levels import EXCLUSIVE_KEYS_LEVEL
 from coord.pb import task_pb2
 from coord.testing import LocalCluster
@@ -45,6 +56,8 @@ class Bank:
                 if between == "crash":
                     await self.cluster.crash()
                 raise ConnectionError("the database restarts")
+            if between == "die" and self.is_down:
+                raise PermanentError("the database is gone")
             self.balance = balance
 
         @self.agent.task()
@@ -147,6 +160,124 @@ async def test_children_that_outlive_their_parent_still_exclude_others(
     assert bank.balance == 7
 
 
+async def die_after_reading(cluster: LocalCluster, bank: Bank, task: Any = None) -> Any:
+    handle = await (task or bank.deposit).submit("ada", 1, "die")
+    await cluster.advance(seconds=10)
+    assert (await cluster.client.tasks.get(handle.task_id)).state is TaskState.DEAD
+    return handle
+
+
+async def retry_until_parked(cluster: LocalCluster, task_id: str) -> None:
+    await cluster.client.tasks.retry(task_id)
+    await cluster.advance(minutes=3)
+    assert (await cluster.client.tasks.get(task_id)).return_cause == ReturnCause.STALE_OUTCOME
+
+
+@pytest.mark.parametrize("in_thread", [False, True])
+@pytest.mark.parametrize(("rerun", "balance"), [(True, 5), (False, 1)])
+async def test_a_retry_after_another_holder_is_parked(
+    cluster: LocalCluster, in_thread: bool, rerun: bool, balance: int
+) -> None:
+    bank = Bank()
+
+    def read() -> int | None:
+        return bank.balance or None
+
+    def write(balance: int) -> None:
+        if bank.is_down:
+            raise PermanentError("the database is gone")
+        bank.balance = balance
+
+    @bank.agent.task(concurrency=BY_ACCOUNT)
+    def plain(ctx: TaskContext, account: str, amount: int, between: str) -> None:
+        ctx.step(write, (ctx.step(read) or 0) + amount)
+
+    bank.open(cluster)
+    handle = await die_after_reading(cluster, bank, plain if in_thread else None)
+    checked_state(cluster)
+    await (await bank.deposit.submit("ada", 4)).result()
+    bank.is_down = False
+    await retry_until_parked(cluster, handle.task_id)
+    assert bank.balance == 4
+    checked_state(cluster)
+    await cluster.client.tasks.resolve(handle.task_id, rerun=rerun, keep=not rerun)
+    await handle.result()
+    assert bank.balance == balance
+
+
+async def test_a_retry_continues_if_its_key_had_no_other_holder(cluster: LocalCluster) -> None:
+    bank = Bank()
+    bank.open(cluster)
+    handle = await die_after_reading(cluster, bank)
+    await (await bank.deposit.submit("grace", 0)).result()
+    bank.is_down = False
+    await cluster.client.tasks.retry(handle.task_id)
+    await handle.result()
+    assert bank.balance == 1
+
+
+async def test_a_decision_does_not_cover_a_later_holder(cluster: LocalCluster) -> None:
+    bank = Bank()
+    bank.open(cluster)
+    handle = await die_after_reading(cluster, bank)
+    for _ in range(2):
+        await (await bank.deposit.submit("ada", 4)).result()
+        await retry_until_parked(cluster, handle.task_id)
+        await cluster.client.tasks.resolve(handle.task_id, keep=True)
+        await cluster.advance(seconds=10)
+    await cluster.advance(days=15)
+    assert not checked_state(cluster).task_tables.released_keys
+
+
+@pytest.mark.parametrize("is_taken", [False, True])
+@pytest.mark.parametrize("has_key", [False, True])
+async def test_a_paused_child_waits_for_the_decision_on_a_lost_key(
+    cluster: LocalCluster, has_key: bool, is_taken: bool
+) -> None:
+    bank = Bank()
+
+    @bank.agent.task(**({"concurrency": BY_ACCOUNT} if has_key else {}))
+    async def child(ctx: Context, account: str, amount: int) -> None:
+        async def read() -> int:
+            return bank.balance
+
+        async def write(balance: int) -> None:
+            bank.balance = balance
+
+        balance = await ctx.step(read)
+        await ctx.sleep(minutes(1))
+        await ctx.step(write, balance + amount)
+
+    @bank.agent.task(concurrency=BY_ACCOUNT)
+    async def parent(ctx: Context, account: str, amount: int, between: str) -> None:
+        async def check() -> None:
+            if bank.is_down:
+                raise PermanentError("the database is gone")
+
+        async def later() -> None:
+            await ctx.sleep(2_000)
+            await ctx.step(check)
+
+        await asyncio.gather(ctx.call(child, account, amount), later())
+
+    bank.open(cluster)
+    handle = await die_after_reading(cluster, bank, parent)
+    bank.is_down = False
+    if not is_taken:
+        await cluster.client.tasks.retry(handle.task_id)
+    else:
+        await (await bank.deposit.submit("ada", 4)).result()
+        await retry_until_parked(cluster, handle.task_id)
+        assert bank.balance == 4
+        await cluster.client.tasks.resolve(handle.task_id, keep=True)
+    if is_taken and has_key:
+        await cluster.advance(seconds=10)
+        (parked,) = [one for one in await cluster.client.tasks.list("q") if one.parked]
+        await cluster.client.tasks.resolve(parked.task_id, rerun=True)
+    await handle.result()
+    assert bank.balance == (5 if is_taken and has_key else 1)
+
+
 async def test_a_retried_parent_shares_the_key_with_its_earlier_child(
     cluster: LocalCluster,
 ) -> None:
@@ -167,7 +298,8 @@ async def test_a_retried_parent_shares_the_key_with_its_earlier_child(
     await bank.deposit.submit("ada", 4)
     await cluster.advance(seconds=10)
     broken.clear()
-    await cluster.client.tasks.retry(handle.task_id)
+    await retry_until_parked(cluster, handle.task_id)
+    await cluster.client.tasks.resolve(handle.task_id, keep=True)
     await handle.result()
     assert bank.balance == 5
 

@@ -25,7 +25,7 @@ from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.covering import note_end
 from coord.core.tasks.family import TASK_SIGNAL, JobKind
 from coord.core.tasks.lifecycle.hedges import other_copy
-from coord.core.tasks.queues.exclusion import release_key
+from coord.core.tasks.queues.exclusion import forget_release, release_key
 from coord.core.tasks.queues.quota import drop_surplus
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import blocks_key, is_in_line, leave_line
@@ -75,7 +75,7 @@ def enter_finished(
     """Into a final state. The task is in no index: it is new, or `leave` was called."""
     if task.needs is not None and not task.finished:
         tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=-1)
-        release_key(ctx, tables, queue, task)
+        release_key(ctx, tables, queue, task, may_continue=state is not COMPLETED)
     was_in_line = task.needs is not None and is_in_line(task)
     tables.releases.count(task, -1)
     task.state, task.is_behind, task.is_at_rest = state, False, False
@@ -175,6 +175,8 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
     tables.extensions.remove(serial)
     if tables.spared.size and serial in tables.spared:
         tables.spared.remove(serial)
+    if tables.released_keys.size:
+        forget_release(tables, task)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
     tables.prefixes.task_purged(serial)

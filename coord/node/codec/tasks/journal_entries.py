@@ -10,6 +10,7 @@ from coord.core.journal.queries import MAX_TAIL_BYTES, entry_of, handover, journ
 from coord.core.journal.state import Entry
 from coord.core.locks.of_runs import tokens_of
 from coord.core.state import State
+from coord.core.tasks.queues.exclusion import key_lost_at
 from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.node.codec.lookup import Lookup
 from coord.pb import journal_pb2 as pb
@@ -65,7 +66,7 @@ def handover_message(
     """Return what earlier holders have left. `room`: the bytes that are left for journals. The next
     holder reads what does not fit."""
     found = handover(state, task, last, min(room, MAX_TAIL_BYTES))
-    entries, serial = journal_of(state).entries, task.serial
+    entries, serial, tables = journal_of(state).entries, task.serial, state.task_tables
     wait = task.wait if task.wait is not None and task.wait.key else None
     return pb.Handover(
         wait_key=wait.key if wait else "",
@@ -74,6 +75,7 @@ def handover_message(
             pb.LockBlock(block=block, fencing_token=token)
             for block, token in tokens_of(state.lock_tables, serial).items()
         ],
+        key_lost_at=key_lost_at(tables, serial) if tables.released_keys.size else 0,
         worker=found.last.worker,
         attempt=found.last.attempt,
         reason=found.reason,

@@ -139,7 +139,7 @@ async def test_a_rerun_does_not_trust_a_child_that_found_nothing_before_the_lock
     assert "book" not in world.ledger
     assert "was not repeated by the rerun" in await app.parked()
     said = await Shell(cluster.client.endpoints).run(f"coord task explain {app.task.task_id}")
-    assert "after the lock's other holder" in said
+    assert "after the other holder" in said
     assert "rollback" not in said
 
 
