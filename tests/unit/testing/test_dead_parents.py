@@ -232,6 +232,11 @@ async def test_a_child_does_not_resume_before_its_caller_has_its_key_again(depth
         await cluster.advance(90)
         await cluster.client.tasks.retry(handle.task_id)
         await cluster.advance(40)
+        if strategy is None:  # the exclusive key has had another holder
+            (parked,) = [one for one in await cluster.client.tasks.list("q") if one.parked]
+            assert (parked.spec.type, log) == ("transfer", ["second"])
+            await cluster.client.tasks.resolve(parked.task_id, keep=True)
+            await cluster.advance(5)
         assert (await handle.status(), log) == (TaskState.COMPLETED, ["second", "first"])
 
 
