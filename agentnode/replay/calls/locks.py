@@ -91,8 +91,8 @@ _SURVIVED: Final = (
 )
 _LOST_KEY: Final = (
     "another task has taken its concurrency key in the meantime (at revision {revision}), and may"
-    " have changed what it had read. Check what the run has done so far. --rerun repeats its steps,"
-    " including their writes, and --keep continues with their recorded outcomes"
+    " have changed what it had read. Check what the run has done so far. If a write still depends"
+    " on such a read, repeat its steps, including their writes, with {rerun}"
 )
 _COLLECTING: Final = re.compile(r"child \S+ (wait|outcome) \d+")  # see `ChildCall._key`
 _RERAN: Final = b'"rerun"'
@@ -124,7 +124,8 @@ def outdated(
     if isinstance(left, LostKeyHandover) and entry.fencing_token < left.key_lost_at:
         is_step = call.kind is Kind.STEP and not (call.internal or entry.detail)
         may_be_old = is_step or (call.kind is not Kind.WAIT and _may_be_read(call, entry))
-        reason = _LOST_KEY.format(revision=left.key_lost_at)
+        rerun = cited("coord task resolve", run.held.claim.task_id, ("--rerun", True))
+        reason = _LOST_KEY.format(revision=left.key_lost_at, rerun=rerun)
         if may_be_old and not (run.is_kept(reason) or run.held.claim.is_spared):
             return reason, entry, ReturnCause.STALE_OUTCOME
     return None if run.locks is None else run.locks.outdated(call, recorded)

@@ -460,8 +460,8 @@ export class Execution implements Owner {
     if (!(isStep || hasValue) || this.history.isKept(keep)) return undefined;
     const reason =
       `another task has taken its concurrency key in the meantime (at revision ${lostAt}), and may have changed what ` +
-      "it had read. Check what the run has done so far. --rerun repeats its steps, including their writes, and " +
-      "--keep continues with their recorded outcomes";
+      "it had read. Check what the run has done so far. If a write still depends on such a read, repeat its steps, " +
+      `including their writes, with \`coord task resolve ${this.claim.taskId} --rerun\``;
     return { reason, from: record, keep: [keep], cause: "STALE_OUTCOME" };
   }
 

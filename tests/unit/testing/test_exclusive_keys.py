@@ -171,6 +171,8 @@ async def retry_until_parked(cluster: LocalCluster, task_id: str) -> None:
     await cluster.client.tasks.retry(task_id)
     await cluster.advance(minutes=3)
     assert (await cluster.client.tasks.get(task_id)).return_cause == ReturnCause.STALE_OUTCOME
+    summary = (await cluster.client.tasks.explain(task_id)).summary
+    assert all(f"coord task resolve {task_id} {one}" in summary for one in ("--rerun", "--keep"))
 
 
 @pytest.mark.parametrize("in_thread", [False, True])
