@@ -6,7 +6,8 @@ Both assume an outcome for an approval, and evaluate conditions to true, false o
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from coord.common.gating import APPROVED
 from coord.pb import workflow_pb2 as pb
@@ -20,39 +21,68 @@ Decisions = Mapping[str, bool | None]
 """The assumed decision of each approval. None means that it has ended without one."""
 
 
+class _Rejection(NamedTuple):
+    """An approval inside a child workflow, whose rejection lets the child's node succeed."""
+
+    approval: str
+    is_decision: bool  # the child ends with the approval; otherwise, it ends without a result
+    is_mapped: bool = False  # then the node has a list of results and no facts, whatever is decided
+
+
 def unseen_rejections(
     definition: pb.WorkflowDefinition, children: Mapping[str, pb.WorkflowDefinition]
 ) -> Iterator[Problem]:
-    """Find nodes that follow the success of a child workflow, but use neither its result nor its
-    facts, if a rejection makes it complete without a result. `children` has the known definitions
-    of all descendants, by digest."""
+    """Find nodes that follow the success of a child workflow, but use nothing that a rejection in
+    the child changes. `children` has the known definitions of all descendants, by digest."""
 
     @functools.cache
-    def emptied_by(digest: str) -> str:
-        return _emptied_by(children[digest], emptied_by) if digest in children else ""
+    def inside(digest: str) -> frozenset[_Rejection]:
+        return frozenset(_rejections_in(children[digest], inside) if digest in children else ())
 
-    approvals = {
-        node.name: approval
+    rejections = {
+        node.name: sorted(found)
         for node in definition.nodes
-        if _is_single_child(node) and (approval := emptied_by(node.workflow.digest))
+        if (found := _rejections_at(node, inside))
     }
-    if not approvals:
+    if not rejections:
         return
-    used: dict[str, set[str]] = {}  # by node, the children that it or an upstream node uses
+    left_to_gating = {node.name for node in definition.nodes if ends_with_decision(node, children)}
+    # By node, the children that it or an upstream node uses at all, and whose decision it uses.
+    used: dict[str, set[str]] = {}
+    decided: dict[str, set[str]] = {}
     for node in definition.nodes:
-        own = _nodes_used(node) & approvals.keys()
-        used[node.name] = own.union(*(used[edge.node] for edge in node.after))
-        followed = [edge.node for edge in node.after if edge.on == pb.EDGE_KIND_SUCCESS]
-        for child in followed:
-            if child in approvals and child not in used[node.name]:
-                yield Problem(
-                    f"{node.name!r} follows the child workflow {child!r}, which also completes when"
-                    f" its approval {approvals[child]!r} is rejected, so it would run after a"
-                    " rejection. Make that approval the child's output and test the child's fact"
-                    f" `{APPROVED}`, or move the approval into this workflow. To run the node"
-                    " however the child ends, make it follow the child's `done` outcome",
-                    ("nodes", node.name, "after"),
-                )
+        for table, own in (used, _nodes_used(node)), (decided, _decisions_used(node)):
+            table[node.name] = (own & rejections.keys()).union(
+                *(table[edge.node] for edge in node.after)
+            )
+        # A node that takes a child's result has a success edge even if it also follows `done`.
+        accepted = {edge.node for edge in node.after if edge.on == pb.EDGE_KIND_DONE}
+        followed = {edge.node for edge in node.after if edge.on == pb.EDGE_KIND_SUCCESS}
+        for child in sorted(followed - accepted):
+            is_gated = child in left_to_gating or child in decided[node.name]
+            for one in rejections.get(child, ()):
+                is_seen = is_gated if one.is_decision else child in used[node.name]
+                if one.is_mapped or not is_seen:
+                    yield Problem(
+                        _unseen_text(node.name, child, one), ("nodes", node.name, "after")
+                    )
+                    break
+
+
+def ends_with_decision(node: pb.NodeSpec, children: Mapping[str, pb.WorkflowDefinition]) -> bool:
+    """Return whether the cluster treats a node as an approval. A child workflow has its output
+    node's facts, and a loop that compares the decision has already acted on it."""
+    while (child := children.get(node.workflow.digest)) is not None:
+        outputs = _outputs(child)
+        has_acted = any(
+            (fact.node, fact.name) == (node.name, APPROVED)
+            and fact.comparison != pb.COMPARISON_PRESENT
+            for _, fact in comparisons(node.loop.until)
+        )
+        if node.HasField("map") or has_acted or len(outputs) != 1:
+            return False
+        node = next(one for one in child.nodes if one.name in outputs)
+    return node.HasField("approve")
 
 
 def unguarded_timeouts(definition: pb.WorkflowDefinition) -> Iterator[Problem]:
@@ -80,9 +110,11 @@ def unguarded_timeouts(definition: pb.WorkflowDefinition) -> Iterator[Problem]:
 
 
 def _nodes_used(node: pb.NodeSpec) -> set[str]:
-    """Return the nodes whose results, items or facts a node uses."""
+    """Return the nodes whose results, items or facts a node uses. The input of a child workflow
+    does not count, because a child starts with null for a missing result."""
     names = {fact.node for _, fact in comparisons(node.when)}
-    names |= {one.node or one.fact_of for one in (*node.input, *node.computed)}
+    names |= {one.node or one.fact_of for one in node.computed}
+    names |= {one.fact_of or ("" if node.HasField("workflow") else one.node) for one in node.input}
     has_own_input = node.input or node.HasField("args") or node.HasField("map")
     takes_input = node.HasField("task") and node.task.task.payload_form != PAYLOAD_FORM_NONE
     if takes_input and not has_own_input:
@@ -90,23 +122,65 @@ def _nodes_used(node: pb.NodeSpec) -> set[str]:
     return names | {*nodes_mapped(node.map)}
 
 
-def _is_single_child(node: pb.NodeSpec) -> bool:
-    return node.HasField("workflow") and not node.HasField("map") and not node.HasField("loop")
+def _decisions_used(node: pb.NodeSpec) -> set[str]:
+    """Return the nodes whose decision a node tests or receives."""
+    tested = {fact.node for _, fact in comparisons(node.when) if fact.name == APPROVED}
+    return tested | {one.fact_of for one in node.input if one.field == APPROVED}
 
 
-def _emptied_by(definition: pb.WorkflowDefinition, emptied_by: Callable[[str], str]) -> str:
-    """Return an approval whose rejection leaves a workflow without a result, or "". In a workflow
-    without an output node, that is any approval whose rejection skips one of the last nodes."""
-    outputs = [definition.output] if definition.output else last_nodes(definition.nodes)
+def _unseen_text(node: str, child: str, rejection: _Rejection) -> str:
+    remedy = (
+        f"Make that approval the child's output and test the child's fact `{APPROVED}`, or move the"
+        " approval into this workflow"
+    )
+    if rejection.is_mapped:
+        remedy = (
+            "Move the node into the mapped workflow, or make that workflow's output a task that"
+            f" receives the fact `{APPROVED}`"
+        )
+    return (
+        f"{node!r} follows the child workflow {child!r}, which also completes when its approval"
+        f" {rejection.approval!r} is rejected, so it would run after a rejection. {remedy}. To run"
+        " the node however the child ends, make it follow the child's `done` outcome"
+    )
+
+
+def _outputs(definition: pb.WorkflowDefinition) -> Sequence[str]:
+    """Return the output node, or else the nodes that no other node follows."""
+    return [definition.output] if definition.output else last_nodes(definition.nodes)
+
+
+def _rejections_at(
+    node: pb.NodeSpec, inside: Callable[[str], frozenset[_Rejection]]
+) -> set[_Rejection]:
+    """Return the rejections in a node's child workflow after which the node can succeed."""
+    found = {*inside(node.workflow.digest)}
+    if node.HasField("map"):
+        return {one._replace(is_mapped=True) for one in found}
+    if node.HasField("loop"):
+        until = node.loop.until
+        if _value(until, {node.name: False}) is False:  # it repeats after a rejection
+            found = {one for one in found if one.is_mapped or not one.is_decision}
+        if any(one.node == node.name and one.name != "iteration" for _, one in comparisons(until)):
+            # A child without a result has no facts, and a last iteration fails without them.
+            found = {one for one in found if one.is_mapped or one.is_decision}
+    return found
+
+
+def _rejections_in(
+    definition: pb.WorkflowDefinition, inside: Callable[[str], frozenset[_Rejection]]
+) -> Iterator[_Rejection]:
+    """Yield the approvals that a workflow ends with, and those whose rejection skips an output."""
+    outputs = _outputs(definition)
     for node in definition.nodes:
-        if node.name in outputs and _is_single_child(node):
-            if approval := emptied_by(node.workflow.digest):
-                return approval
-        elif node.HasField("approve"):
+        if not node.HasField("approve"):
+            yield from _rejections_at(node, inside) if node.name in outputs else ()
+        elif node.name in outputs:
+            yield _Rejection(node.name, is_decision=True)
+        else:
             skipped = _skipped(definition, {node.name: False})
             if not (skipped - _skipped(definition, {node.name: True})).isdisjoint(outputs):
-                return node.name
-    return ""
+                yield _Rejection(node.name, is_decision=False)
 
 
 def _skipped(definition: pb.WorkflowDefinition, decisions: Decisions) -> set[str]:

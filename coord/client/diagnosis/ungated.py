@@ -3,18 +3,15 @@ one of the mistakes in `coord.workflow.bypasses`. An earlier release may have st
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from coord.client.transport.errors import NotFoundError
 from coord.client.workflow_types import WorkflowState
 from coord.common.advice import cited
-from coord.common.gating import APPROVED
 from coord.pb import workflow_pb2 as pb
-from coord.workflow.bypasses import unguarded_timeouts, unseen_rejections
-from coord.workflow.canonical import last_nodes
-from coord.workflow.conditions import comparisons
+from coord.workflow.bypasses import ends_with_decision, unguarded_timeouts, unseen_rejections
 from coord.workflow.decisions import ignoring_nodes
 
 if TYPE_CHECKING:
@@ -97,7 +94,6 @@ class _Search:
         self._client = client
         self._found: dict[str, Ungated | None] = {}
         self._definitions: dict[str, pb.WorkflowDefinition] = {}
-        self._deciding: set[str] = set()  # the definitions whose output is an approval
 
     async def first_in(self, digest: str) -> Ungated | None:
         """Return the first mistake in a definition or its child workflows."""
@@ -112,29 +108,13 @@ class _Search:
     async def _examine(self, digest: str, definition: pb.WorkflowDefinition) -> Ungated | None:
         children = [node.workflow.digest for node in definition.nodes if node.workflow.digest]
         below = [one for child in children if (one := await self.first_in(child))]
-        approvals = {node.name for node in definition.nodes if _decides(node, self._deciding)}
-        outputs = [definition.output] if definition.output else last_nodes(definition.nodes)
-        if len(outputs) == 1 and outputs[0] in approvals:
-            self._deciding.add(digest)
+        known = self._definitions
+        approvals = {node.name for node in definition.nodes if ends_with_decision(node, known)}
         if own := ignoring_nodes(definition, approvals):
             return Ungated(definition.name, *own[0])
-        bypasses = (
-            *unseen_rejections(definition, self._definitions),
-            *unguarded_timeouts(definition),
-        )
+        bypasses = (*unseen_rejections(definition, known), *unguarded_timeouts(definition))
         if bypasses:
             return Ungated(definition.name, bypass=bypasses[0].message)
         if below:
             return below[0]._replace(name=definition.name, child=below[0].child or below[0].name)
         return None
-
-
-def _decides(node: pb.NodeSpec, deciding: Collection[str]) -> bool:
-    """Return whether a node ends with a decision. A child workflow has its output node's facts, and
-    a loop that compares the decision has already acted on it."""
-    if node.workflow.digest not in deciding:
-        return node.HasField("approve")
-    return not node.HasField("map") and not any(
-        (fact.node, fact.name) == (node.name, APPROVED) and fact.comparison != pb.COMPARISON_PRESENT
-        for _, fact in comparisons(node.loop.until)
-    )

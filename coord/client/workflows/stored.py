@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Iterable
+from contextlib import suppress
 
 from coord.client.context import ClientContext
 from coord.client.durations import Duration
 from coord.client.paging import Pager
 from coord.client.transport.channel import ClientMethod
+from coord.client.transport.errors import NotFoundError
 from coord.client.transport.stale import Stale
 from coord.client.workflow_types import (
     DefinitionInfo,
@@ -23,7 +25,10 @@ from coord.client.workflows.definitions import (
 )
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
+from coord.workflow.bundle import Bundle
+from coord.workflow.problems import DefinitionError
 from coord.workflow.sparing import is_caller_spared
+lazy from coord.workflow.bypasses import unseen_rejections
 
 _SERVICE = "/coord.v1.Workflows/"
 PUT_DEFINITION = ClientMethod(
@@ -53,6 +58,8 @@ class StoredDefinitions:
         definition as `start`. The call is idempotent. Raises InvalidArgumentError or
         DefinitionError if the definition is invalid."""
         bundle = new_definition(definition)
+        if not is_caller_spared():
+            await self._check_stored_children(bundle, timeout_ms)
         # A cluster that is not fully upgraded ignores newer fields, and so computes other digests.
         renamed: dict[str, str] = {}
         for one in bundle.needs:
@@ -60,6 +67,23 @@ class StoredDefinitions:
             if stored.digest != one.digest:
                 renamed[one.digest] = stored.digest
         return await self._put(with_children(bundle.definition, renamed), timeout_ms)
+
+    async def _check_stored_children(self, bundle: Bundle, timeout_ms: Duration | None) -> None:
+        """Raise DefinitionError if a node ignores a rejection in a child workflow that is named by
+        its digest. Such a child was not available when the definition was built."""
+        known = {one.digest: one.definition for one in bundle.all}
+        unread = [*known.values()]
+        while unread:
+            for digest in {node.workflow.digest for node in unread.pop().nodes} - {"", *known}:
+                with suppress(NotFoundError):  # the cluster reports that when the parent is stored
+                    stored = await self.get_definition(digest, timeout_ms=timeout_ms)
+                    assert stored.definition is not None
+                    known[digest] = stored.definition
+                    unread.append(stored.definition)
+        if len(known) > len(bundle.all):
+            found = [p for one in bundle.all for p in unseen_rejections(one.definition, known)]
+            if found:
+                raise DefinitionError(found)
 
     async def _put(
         self, definition: pb.WorkflowDefinition, timeout_ms: Duration | None

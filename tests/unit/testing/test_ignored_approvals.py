@@ -10,6 +10,7 @@ from coord.client.diagnosis.ungated import Ungated, ungated_definitions
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.testing import LocalCluster
 from coord.workflow.compiling import compiled
+from coord.workflow.sparing import acting_for
 from tests.support.doctor import report_of
 from tests.support.offline import checked
 from tests.support.pages import Shell
@@ -93,7 +94,8 @@ async def test_the_bypasses_that_only_clients_refuse_count_too(cluster):
     child, ship = {"workflow": {"digest": review}}, {"queue": "q", "args": 1}
     late = {"approve": {"timeout_ms": 1_000}}
     unless_rejected = pay(after=[{"node": "boss", "on": "done"}], when={"not": rejected})
-    await store(client, "order", review=child, ship=ship | {"after": ["review"]})
+    with acting_for(is_spared=True):
+        await store(client, "order", review=child, ship=ship | {"after": ["review"]})
     await store(client, "refund", boss=late, pay=unless_rejected)
     order, refund = [one.message for one in await ungated_definitions(client, [])]
     assert order.startswith("in the stored workflow 'order', 'ship' follows the child workflow")

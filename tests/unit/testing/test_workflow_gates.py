@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agentnode import Agent, Context, DefinitionWarning, Result, approve
+from agentnode import Agent, Context, DefinitionWarning, Result, Results, approve
 from agentnode.sdk.workflow import WorkflowFunction
 from coord.client import FailedPreconditionError, InvalidArgumentError, WorkflowFailedError
 from coord.testing import LocalCluster
@@ -30,6 +30,11 @@ async def pay(what: Any = "paid") -> Any:
 
 @agent.task()
 async def ship() -> None: ...
+
+
+@agent.task()
+async def collect(results: Results[Any]) -> list[Any]:
+    return await results.all(skip_failed=True)
 
 
 @agent.task()
@@ -427,3 +432,137 @@ def test_only_spared_code_may_bypass_an_approval(function: Callable[[], Any]) ->
         assert flow.definition.warnings
     with pytest.raises(DefinitionError):
         _ = flow.definition
+
+
+def deciding_child(item: int = 0) -> Any:
+    return approve("boss")
+
+
+def gated_item(item: int = 0) -> Any:
+    return gated_child()
+
+
+def child_with_two_approvals(item: int = 0) -> None:
+    approve("boss")
+    approve("cfo")
+
+
+def twice(child: Any) -> Any:
+    asked = child.node()
+    return asked.loop(until=asked.facts["iteration"] >= 2, max_iterations=2)
+
+
+def until_approved_or_twice(child: Any) -> Any:
+    asked = child.node()
+    until = asked.facts["approved"] | (asked.facts["iteration"] >= 2)
+    return asked.loop(until=until, max_iterations=2)
+
+
+def mapped(child: Any) -> Any:
+    return child.map([1, 2])
+
+
+def mapped_in_a_child(child: Any) -> Any:
+    return flow_of(lambda: mapped(child), "batch").node()
+
+
+@pytest.mark.parametrize(
+    ("child", "add", "takes_result"),
+    [
+        (gated_item, mapped, False),
+        (gated_item, mapped, True),
+        (gated_item, mapped_in_a_child, False),
+        (gated_item, twice, False),
+        (deciding_child, mapped, False),
+        (deciding_child, mapped, True),
+        (deciding_child, mapped_in_a_child, True),
+        (deciding_child, until_approved_or_twice, True),
+        (child_with_two_approvals, lambda child: child.node(), False),
+    ],
+)
+def test_a_node_cannot_ignore_a_rejection_inside_a_repeated_child(
+    child: Callable[..., Any], add: Callable[[Any], Any], takes_result: bool
+) -> None:
+    def flow() -> Any:
+        reviewed = add(flow_of(child, "review"))
+        return pay.node(reviewed) if takes_result else ship.node().after(reviewed)
+
+    with pytest.raises(DefinitionError, match=r"follows the child workflow.*'boss'"):
+        _ = flow_of(flow).definition
+
+
+def test_a_map_cannot_follow_a_map_of_children_with_approvals() -> None:
+    with pytest.raises(DefinitionError, match="Move the node into the mapped workflow"):
+        _ = flow_of(lambda: pay.map(mapped(flow_of(gated_item, "review")).items)).definition
+
+
+def until_good() -> Any:
+    def draft(before: Any = None) -> Any:
+        return report.node({"good": True}).when(approve("boss").approved)
+
+    asked = flow_of(draft, "review").node()
+    return asked.loop(until=asked.facts["good"] | (asked.facts["iteration"] >= 1), max_iterations=1)
+
+
+def only_if_approved() -> Any:
+    asked = until_approved_or_twice(flow_of(deciding_child, "review"))
+    return pay.node().when(asked.facts["approved"])
+
+
+def collect_however_they_end() -> Any:
+    reviews = mapped(flow_of(gated_item, "review"))
+    return collect.node(reviews).after(reviews.done)
+
+
+def reporting_child(item: int) -> Any:
+    return pay.node(approve("boss").approved)
+
+
+@pytest.mark.parametrize(
+    ("last", "runs"),
+    [
+        (lambda: ship.node().after(until_good()), False),
+        (only_if_approved, False),
+        (collect_however_they_end, True),
+        (lambda: collect.node(mapped(flow_of(reporting_child, "review"))), True),
+        (lambda: ship.node().after(mapped(flow_of(gated_item, "review")).done), True),
+        (lambda: ship.node().after(mapped(flow_of(deciding_child, "review")).done), True),
+    ],
+)
+async def test_a_node_may_depend_on_the_outcome_of_a_repeated_child(
+    cluster: LocalCluster, last: Callable[[], Any], runs: bool
+) -> None:
+    cluster.work(agent)
+    handle = await flow_of(lambda: last().named("last")).start()
+    await cluster.settle()
+    while pending := await cluster.client.workflows.approvals():
+        await cluster.client.workflows.decide(pending[0].workflow_id, "boss", approve=False)
+        await cluster.settle()
+    assert (str((await handle.info()).node("last").state) == "done") == runs
+
+
+@pytest.mark.parametrize("depth", [1, 2])
+async def test_a_node_cannot_ignore_a_rejection_inside_a_stored_child(
+    cluster: LocalCluster, depth: int
+) -> None:
+    workflows = cluster.client.workflows
+    child = flow_of(gated_child if depth == 1 else child_of_a_child, "review")
+    review = {"workflow": {"digest": (await workflows.put(child)).digest}}
+
+    def order(edge: str) -> dict[str, Any]:
+        nodes = {"review": review, "ship": node(on("review", edge), args=1)}
+        return {"name": "order", "nodes": nodes}
+
+    for store in workflows.put, workflows.start:
+        with pytest.raises(DefinitionError, match="'ship' follows the child workflow 'review'"):
+            await store(order("success"))
+    assert (await workflows.put(order("done"))).version == 1
+    with acting_for(is_spared=True):
+        assert (await workflows.put(order("success"))).version == 2
+
+
+def test_a_child_cannot_take_the_missing_result_of_a_rejected_child() -> None:
+    """It would start with null as its input, unlike a task, which fails."""
+    deliver = flow_of(lambda order, city: ship.node(), "deliver")
+    with pytest.raises(DefinitionError, match="'deliver' follows the child workflow 'review'"):
+        _ = flow_of(lambda: deliver.node(flow_of(gated_child, "review").node(), "Oslo")).definition
