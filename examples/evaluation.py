@@ -58,7 +58,7 @@ async def evaluate(case: Case) -> Score:
 async def rank(scores: Results[Score]) -> dict[str, int]:
     """Return the total score of each prompt, best first. The scores are fetched in pages."""
     sums: Counter[str] = Counter()
-    async for score in scores:
+    async for _, score in scores.indexed():  # omits the cases that have failed
         sums[score.prompt] += score.mark
     return dict(sums.most_common())
 

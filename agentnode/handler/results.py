@@ -22,6 +22,7 @@ from pydantic import GetCoreSchemaHandler
 from pydantic_core import CoreSchema, core_schema
 
 from agentnode.base.values import ValueType
+from agentnode.errors import PermanentError
 from agentnode.handler.workflow_input import Given
 from coord.client import Delivery, LockGrant, NewMessage
 from coord.client.serializer.doubts import doubt
@@ -77,11 +78,11 @@ class Results(Generic[T]):
 
         async for page in pages: ...
 
-    Results that are too large to arrive with the task are fetched as you iterate. Tolerated
-    failures are omitted, so pair results with items through `indexed`, not `zip`. `len` raises
-    TypeError once a result is known to be missing: use `total`, or count what `all` returns. A
-    plain `for` loop also works, except in a coroutine when results still have to be fetched (see
-    `is_here`).
+    Results that are too large to arrive with the task are fetched as you iterate. A plain `for`
+    loop also works, except in a coroutine when results still have to be fetched (see `is_here`).
+
+    If an item has failed, iteration raises PermanentError and `len` raises TypeError, because later
+    results would be paired with the wrong items. Use `indexed`, or `all(skip_failed=True)`.
 
     None is a valid task result. It marks a missing result only in the constructor's `values`, which
     is meant for tests.
@@ -91,6 +92,7 @@ class Results(Generic[T]):
         self._here: Sequence[T] | None = [_MISSING if one is None else one for one in values]
         self._count = len(self._here)
         self._has_missing: bool | None = None  # None until the results have been checked
+        self._was_counted = False  # `len` has answered while no result was known to be missing
         self._fetch: Callable[[], AsyncIterator[T]] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
 
@@ -135,17 +137,31 @@ class Results(Generic[T]):
         return f"<{self._count} results>"
 
     def __len__(self) -> int:
-        """The number of results. Raises TypeError if it is known to differ from `total`."""
+        """The number of results. Raises TypeError if an item has failed. If the results have yet to
+        be fetched, fetching them raises that error instead."""
         if self._has_missing is None and self._here is not None:
             self._has_missing = any(one is _MISSING for one in self._here)
-        if self._has_missing and not is_caller_spared():
-            # `list` and `sorted` ask for the length too, and ignore only a TypeError.
+        self._was_counted = not self._has_missing
+        if self._has_missing:
+            self._refuse_len()
+        return self._count
+
+    def _refuse_len(self) -> None:
+        if not is_caller_spared():
             raise TypeError(
                 f"len() of these results is ambiguous, because some of the {self._count} items have"
-                " failed and iteration skips them. Use `len(await results.all())` for the number of"
-                " results, or `results.total` for the number of items"
+                " failed. Use `len(await results.all(skip_failed=True))` for the number of results,"
+                " or `results.total` for the number of items"
             )
-        return self._count
+
+    def _refuse_gap(self, index: int) -> None:
+        if not is_caller_spared():
+            raise PermanentError(
+                f"the item at index {index} of {self._count} has no result, so later results would"
+                " be paired with the wrong items. Use `results.indexed()` to get each result with"
+                " its index, or `await results.all(skip_failed=True)` to omit failed items. A"
+                " parameter annotated as `list[T | None]` gets None for them"
+            )
 
     def __bool__(self) -> bool:
         return self._count > 0
@@ -161,15 +177,23 @@ class Results(Generic[T]):
         return self._here is not None
 
     async def __aiter__(self) -> AsyncIterator[T]:
-        async for _, value in self.indexed():
-            yield value
+        index = 0
+        async for value in self._all():
+            if value is _MISSING:
+                self._refuse_gap(index)
+            else:
+                yield value
+            index += 1
 
-    async def all(self) -> list[T]:
-        """Return all results."""
+    async def all(self, *, skip_failed: bool = False) -> list[T]:
+        """Return all results. Raises PermanentError if an item has failed, unless `skip_failed`
+        omits such items. Positions in the list then no longer match those of the items."""
+        if skip_failed:
+            return [value async for _, value in self.indexed()]
         return [value async for value in self]
 
     async def indexed(self) -> AsyncIterator[tuple[int, T]]:
-        """Yield each result with the index of its item."""
+        """Yield each result with the index of its item. Failed items are omitted."""
         index = 0
         async for value in self._all():
             if value is not _MISSING:
@@ -187,12 +211,17 @@ class Results(Generic[T]):
             async for one in self._fetch():
                 if one is _MISSING:
                     self._has_missing = True
+                    if self._was_counted:
+                        self._refuse_len()
                 yield one
         for one in self._here or ():
             yield one
 
     def __iter__(self) -> Iterator[T]:
         if self._here is not None:
+            for index, value in enumerate(self._here):
+                if value is _MISSING:
+                    self._refuse_gap(index)
             return iter([value for value in self._here if value is not _MISSING])
         if _is_on_a_loop():
             raise RuntimeError(

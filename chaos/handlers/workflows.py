@@ -61,7 +61,7 @@ async def add(doubled: Results[int], number: int) -> int:
     await asyncio.sleep(PAUSE_S)
     if number % FAILS_EVERY == 0:
         raise PermanentError(f"{number} is a multiple of {FAILS_EVERY}")
-    return sum(doubled)
+    return sum(await doubled.all(skip_failed=True))
 
 
 @agent.task(retry=MANY)

@@ -86,6 +86,7 @@ UPGRADE_STEPS = (  # parts of the errors for:
     "remove it from budget=",  # a model request without its budget
     "Read `stdout_excerpt`",  # output in which a secret was masked
     "pass its ID as --request",  # a decision on an approval that was requested more than once
+    "to omit failed items",  # the results of a map that has tolerated a failure
 )
 
 

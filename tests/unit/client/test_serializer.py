@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Iterable, Sequence
@@ -276,7 +277,7 @@ def test_a_dict_for_a_model_may_use_field_names_and_secrets():
 def test_results_of_a_map_given_by_hand(given):
     kind = ValueType(Results[Login])
     results = kind.read(kind.write(given([LOGIN, None])))
-    assert ([*results], results.total) == ([LOGIN], 2)
+    assert (asyncio.run(results.all(skip_failed=True)), results.total) == ([LOGIN], 2)
 
 
 def test_results_of_a_type_that_builds_its_own_schema():

@@ -155,7 +155,7 @@ async def test_zipped_lists_in_python_and_in_a_file(cluster: LocalCluster) -> No
     cluster.work(agent)
     assert [*await (await totals.start(["ab", "abc"], [5, 10])).result()] == [7, 27]
     partial = await (await totals.start(["ab", "", "abc"], [5, 1, 10])).result()
-    assert (await partial.all(), await partial.missing()) == ([7, 27], [1])
+    assert (await partial.all(skip_failed=True), await partial.missing()) == ([7, 27], [1])
     file = read_text(Page("reference/workflow-files.md").block("totals_file"))
     await workflows.start(file, {"skus": ["ab"], "quantities": [5]}, workflow_id="w")
     await workflows.wait("w")

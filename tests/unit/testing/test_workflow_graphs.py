@@ -43,7 +43,7 @@ async def test_a_map_over_the_results_of_a_map(cluster: LocalCluster, agent: Age
 
     @agent.task()
     async def add(lengths: Results[int]) -> list[int]:
-        return [*await lengths.missing(), sum(await lengths.all())]
+        return [*await lengths.missing(), sum(await lengths.all(skip_failed=True))]
 
     @agent.workflow()
     def flow(number: int) -> Node[list[int]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
@@ -96,7 +97,7 @@ async def sizes(listed: list[bytes], results: Results[bytes]) -> list[int]:
 
 @agent.task()
 async def seen(results: Results[Any]) -> Any:
-    return [await results.all(), await results.missing()]
+    return [await results.all(skip_failed=True), await results.missing()]
 
 
 @agent.workflow()
@@ -337,10 +338,66 @@ async def test_a_mean_cannot_count_tolerated_failures(cluster: LocalCluster, siz
 
     cluster.work(grading)
     assert await (await exam.start([2, 4])).result() == 3
-    with pytest.raises(WorkflowFailedError, match=r"some of the 3 items.*`results.total`"):
+    with pytest.raises(WorkflowFailedError, match=r"index 1 of 3 has no result"):
         await (await exam.start([2, -1, 4])).result()
     with claiming_as_last_release():
         cluster.work(parents)
         spared = await parent.submit()
         await cluster.settle()
     assert await spared.result() == 2
+
+
+async def zipped(results: Results[str]) -> Any:
+    return await asyncio.to_thread(lambda: [*zip("abc", results, strict=False)])
+
+
+async def iterated(results: Results[str]) -> Any:
+    return [one async for one in results]
+
+
+async def counted_first(results: Results[str]) -> Any:
+    return len(results), await results.all(skip_failed=True)
+
+
+async def counted_last(results: Results[str]) -> Any:
+    return await results.all(skip_failed=True), len(results)
+
+
+@pytest.mark.parametrize("size", [1, 100_000], ids=["sent along", "fetched"])
+@pytest.mark.parametrize(
+    ("read", "said"),
+    [
+        (zipped, r"index 1 of 3 has no result.*indexed.*skip_failed"),
+        (iterated, "index 1 of 3 has no result"),
+        (Results.all, "index 1 of 3 has no result"),
+        (counted_first, r"some of the 3 items.*`results.total`"),
+        (counted_last, r"some of the 3 items.*`results.total`"),
+    ],
+)
+async def test_a_failed_item_is_only_skipped_on_request(
+    cluster: LocalCluster, read: Callable[[Results[str]], Any], said: str, size: int
+) -> None:
+    own = Agent()
+
+    @own.task()
+    async def fetch(url: str) -> str:
+        if not url:
+            raise PermanentError("not found")
+        return url * size
+
+    @own.task(retry=Retry(1))
+    async def use(pages: Results[str], is_careful: bool) -> Any:
+        assert pages.is_here == (size == 1)
+        if is_careful:
+            return [[index, page[0]] async for index, page in pages.indexed()]
+        return bool(await read(pages))
+
+    @own.workflow()
+    def crawl(urls: list[str], is_careful: bool) -> Any:
+        return use.node(fetch.map(urls, tolerate=0.5), is_careful)
+
+    cluster.work(own)
+    assert await (await crawl.start(["a", "b", "c"], False)).result()
+    assert await (await crawl.start(["a", "", "c"], True)).result() == [[0, "a"], [2, "c"]]
+    with pytest.raises(WorkflowFailedError, match=said):
+        await (await crawl.start(["a", "", "c"], False)).result()

@@ -61,7 +61,7 @@ async def test_a_report_over_days(cluster: LocalCluster, agent: Agent) -> None:
 
     @agent.task()
     async def write(ctx: Context, pages: Results[str], plan: Plan) -> str:
-        return f"{plan.topic}: {len([*pages])} of {pages.total}"
+        return f"{plan.topic}: {len(await pages.all(skip_failed=True))} of {pages.total}"
 
     @agent.task()
     def publish(draft: str) -> str:
