@@ -151,7 +151,7 @@ class ChildTask(Generic[R]):
         if not task.finished:
             return Status(started=task.attempt > 0)
         error = _shortened(task.last_error)
-        message = f"task {child_id} is {task.state}: {error}"
+        message = f"task {child_id} is {task.state}" + (f": {error}" if error else "")
         state = task.state.name
         return Status(
             None, TaskFailedError(message, task_id=child_id, state=state, last_error=error)

@@ -13,7 +13,7 @@ from coord.cli.common import COMMON, DEFAULT_ENDPOINTS, Common
 from coord.cli.common import OutputOption as OutputOption  # noqa: PLC0414 - goes with output_of
 from coord.cli.exits import INTERRUPTED, UNREACHABLE, USAGE, CommandError, explain
 from coord.cli.output import Format, Output, note
-from coord.cli.selectors import refuse_empty_selectors
+from coord.cli.selectors import refuse_empty_selectors, without_empty_filters
 from coord.cli.task_ids import with_task_ids
 from coord.cli.unreachable import no_node_text
 from coord.cli.values import is_endpoint, text_argument
@@ -163,6 +163,7 @@ def remote(
 
         def command(ctx: typer.Context, **values: Any) -> None:
             refuse_empty_selectors(ctx)
+            values = without_empty_filters(ctx, values)
             common = Common(**{name: values.pop(name) for name in shared})
             if "ctx" in taken:
                 values["ctx"] = ctx

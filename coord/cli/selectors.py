@@ -7,6 +7,7 @@ only stands for its default, and the command then changes nothing more than was 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, Final
 
 from coord.cli.exits import USAGE, CommandError
@@ -24,6 +25,8 @@ _OPTIONS: Final = frozenset(
     | {"--prefix", "--queue", "--role", "--run", "--since", "--state", "--subscription", "--task"}
     | {"--thread", "--to", "--topic", "--type", "--until", "--user", "--where", "--workflow"}
 )
+# The filters whose values are parsed, so that an empty one has to be removed first.
+_PARSED_FILTERS: Final = frozenset({"--label", "--since", "--state", "--until", "--where"})
 # Without these, a command would reach another cluster or tenant, or would not deduplicate.
 _ALWAYS: Final = frozenset(
     {"--endpoints", "--id", "--idempotency-key", "--key-prefix", "--namespace"}
@@ -77,6 +80,17 @@ def refuse_empty_selectors(ctx: Any) -> None:
             is_selector = bool(name)
         if is_selector and not _is_replaced(ctx, path, param.name):
             raise CommandError(f"{name} must not be empty{_remedy(ctx, path, param)}", USAGE)
+
+
+def without_empty_filters(ctx: Any, values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a command's arguments. For one that only reads, an empty filter counts as omitted."""
+    found = {**values}
+    for param in ctx.command.params if ctx.command.name in _READ_ONLY else ():
+        if not _PARSED_FILTERS.isdisjoint(param.opts):
+            value = found[param.name]
+            kept = [one for one in value if one != ""] if isinstance(value, list) else value
+            found[param.name] = kept or param.default
+    return found
 
 
 def _is_replaced(ctx: Any, path: str, name: str) -> bool:

@@ -71,7 +71,7 @@ export class TaskFailedError extends Error {
     readonly state: "dead" | "cancelled",
     readonly lastError: string,
   ) {
-    super(`task ${taskId} is ${state}: ${lastError}`);
+    super(`task ${taskId} is ${state}${lastError ? `: ${lastError}` : ""}`);
   }
 }
 

@@ -20,15 +20,22 @@ def is_function(text: str) -> bool:
     return file.endswith(".py") and name.isidentifier() and Path(file).is_file()
 
 
+def names_function(text: str) -> bool:
+    """Return whether an argument has the form FILE.py:FUNCTION or MODULE:FUNCTION. This adds the
+    working directory to the import path."""
+    module, _, name = text.rpartition(":")
+    if str(Path.cwd()) not in sys.path:
+        sys.path.insert(0, str(Path.cwd()))
+    return name.isidentifier() and (module.endswith(".py") or _is_module(module))
+
+
 def any_definition(text: str) -> Any:
     """Return a workflow function, the definition in a file, or the name of a stored one."""
     if text.endswith(".py"):
         raise CommandError(f"specify which workflow in the file to use: {text}:FUNCTION", USAGE)
-    module, _, name = text.rpartition(":")
-    if str(Path.cwd()) not in sys.path:
-        sys.path.insert(0, str(Path.cwd()))
-    if not name.isidentifier() or not (module.endswith(".py") or _is_module(module)):
+    if not names_function(text):
         return definition_argument(text)
+    module, _, name = text.rpartition(":")
     try:
         with importing_application(module):
             found: Any = getattr(_load(module), name, None)

@@ -23,10 +23,11 @@ from coord.cli.values import json_argument
 from coord.cli.workflows.control import COMMANDS
 from coord.cli.workflows.definitions import app as definitions
 from coord.cli.workflows.facts import facts_argument
-from coord.cli.workflows.files import definition_argument, validate
+from coord.cli.workflows.files import definition_argument
 from coord.cli.workflows.functions import any_definition, is_function
 from coord.cli.workflows.graph import graph
 from coord.cli.workflows.options import AttributesOption, WhereOption, WorkflowId
+from coord.cli.workflows.validate import validate
 from coord.cli.workflows.views import (
     EVENT_ROW,
     NODE_ROW,

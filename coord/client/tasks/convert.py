@@ -196,8 +196,9 @@ def result_of(task: Task) -> bytes:
     """Return the result of a task that has ended. Raises TaskFailedError if it has none."""
     if task.state is TaskState.COMPLETED:
         return task.result
+    why = f": {task.last_error}" if task.last_error else ""
     raise TaskFailedError(
-        f"task {task.task_id} is {task.state.name.lower()}: {task.last_error}",
+        f"task {task.task_id} is {task.state.name.lower()}{why}",
         task_id=task.task_id,
         state=task.state.name,
         last_error=task.last_error,

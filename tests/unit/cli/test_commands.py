@@ -10,6 +10,7 @@ import pytest
 from agentnode.replay.strict.records import Remark
 from coord.client import Compare, Delete, Get, JournalEntry, JournalState, Put, Stale
 from coord.client.cluster_types import ClusterStatus, LeaderTransfer
+from coord.client.scheduling_types import WorkerInfo
 from coord.client.task_spec import TaskSpec
 from coord.client.transport import errors
 from coord.client.types import (
@@ -446,6 +447,15 @@ def test_queues(cli: Cli) -> None:
     assert cli("queue", "resume", "q").out == "q resumed\n"
     asked = [call[0] for call in cli.client.calls[2:]]
     assert asked == ["queues.get", "queues.pause", "queues.get", "queues.resume"]
+
+
+@pytest.mark.parametrize(
+    ("types", "shown"), [(("", "train"), "train"), (("",), "untyped"), ((), "all")]
+)
+def test_the_types_of_a_worker(cli: Cli, types: tuple[str, ...], shown: str) -> None:
+    cli.client.replies["sessions.list"] = []
+    cli.client.replies["workers.list"] = [WorkerInfo(7, "w1", ("q",), types)]
+    assert shown in cli("worker", "list").out.split()
 
 
 def test_workers(cli: Cli) -> None:

@@ -146,3 +146,18 @@ def test_an_empty_global_option_changes_nothing(monkeypatch, capsys, option):
         assert f"{option} must not be empty" in one_line(cli(*line), 2)
     assert cli.client.calls == []
     assert outcomes({"": (["queue", "list"], [option, "", "queue", "list"])}) == {"": "default"}
+
+
+def test_a_listing_ignores_an_empty_filter():
+    filters = "--error --label --name --queue --since --state --type --until --where"
+    listings = set(READERS.split()) - {"find"}  # its --queue names one queue
+    lines = {
+        f"{one.path} {option_of(name, info)}": (with_empty(one, None), with_empty(one, name))
+        for one in REMOTE
+        if one.words[-1] in listings
+        for name, (info, _, required) in one.parameters.items()
+        if not required and not is_argument(info) and option_of(name, info) in filters.split()
+    }
+    found = outcomes(lines)
+    assert "coord task list --state" in found
+    assert [line for line, outcome in found.items() if outcome != "default"] == []

@@ -22,16 +22,18 @@ def cli(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seconds", [0.5, pytest.param(5, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "limit", [", seconds=0.5", pytest.param("", marks=pytest.mark.long)], ids=["short", "unchanged"]
+)
 def test_the_tests_of_a_new_project_pass_with_plain_pytest(
-    cli: Cli, tmp_path: Path, seconds: float
+    cli: Cli, tmp_path: Path, limit: str
 ) -> None:
     project = tmp_path / "new" / "my agent"
     assert f"cd '{project}'" in cli("new", str(project)).out
     tests = project / "test_agent.py"
-    before, after = tests.read_text().split("seconds=5")
-    tests.write_text(f"{before}seconds={seconds}{after}")
-    warnings = ["-W", "error", "-W", "ignore:explore ran out of time"]  # as on a busy machine
+    before, after = tests.read_text().split("explore(research_tides)")
+    tests.write_text(f"{before}explore(research_tides{limit}){after}")
+    warnings = ["-W", "error", *(["-W", "ignore:explore ran out of time"] if limit else [])]
     done = subprocess.run(
         [sys.executable, "-P", "-m", "pytest", "-q", *warnings, "--disable-plugin-autoload"],
         cwd=project,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -468,3 +469,42 @@ def test_an_end_is_told_once(cli: Cli, error: str, said: str) -> None:
     ended = workflow(state=WorkflowState.CANCELLED, error=error)
     cli.client.replies |= {"workflows.wait": ended, "workflows.get": ended}
     assert cli("workflow", "start", "research", "--wait").err.endswith(said)
+
+
+FUNCTIONS = """
+from agentnode import Agent, approve
+
+agent = Agent()
+
+
+@agent.task()
+async def pay() -> None: ...
+
+
+@agent.workflow()
+def gated():
+    return pay.node().when(approve("boss").approved)
+
+
+@agent.workflow()
+def ungated():
+    return pay.node().after(approve("boss"))
+"""
+
+
+def test_workflow_functions_are_validated(
+    cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.path", [*sys.path])
+    path = tmp_path / "validated_app.py"
+    path.write_text(FUNCTIONS)
+    valid = f"{path}:gated: workflow gated with 2 nodes is valid\n"
+    result = cli("workflow", "validate", f"{path}:gated")
+    assert (result.code, result.out) == (0, valid)
+    result = cli("workflow", "validate", f"{path}:ungated", f"{path}:absent", f"{path}:gated")
+    assert (result.code, result.err) == (1, "error: found 2 errors\n")
+    assert valid in result.out
+    assert "'pay' follows the approval 'boss'" in result.out
+    assert "has no function 'absent'" in result.out
+    assert f"{path}:FUNCTION" in cli("workflow", "validate", str(path)).out
+    assert cli.client.calls == []

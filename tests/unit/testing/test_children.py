@@ -16,6 +16,7 @@ from coord.client import (
     NotFoundError,
     Parent,
     Relatives,
+    TaskFailedError,
     TaskSpec,
     TaskState,
 )
@@ -184,3 +185,29 @@ async def test_another_user_cannot_name_a_parent_even_with_its_token():
 
         cluster.work(other)
         assert await (await adopt.submit()).result() == "STALE_FENCING_TOKEN"
+
+
+async def test_a_cancellation_without_a_reason_is_reported_without_one(
+    cluster: LocalCluster,
+) -> None:
+    parents, unserved = Agent(), Agent(queue="unserved")
+
+    @unserved.task()
+    async def child() -> None: ...
+
+    @parents.task()
+    async def parent(ctx: Context) -> str:
+        try:
+            await ctx.call(child)
+        except TaskFailedError as error:
+            return str(error)
+        return ""
+
+    cluster.work(parents)
+    handle = await parent.submit()
+    await cluster.settle()
+    (task,) = await cluster.client.tasks.list(queue="unserved")
+    await cluster.client.tasks.cancel(task.task_id)
+    with pytest.raises(TaskFailedError) as raised:
+        await child.handle(task.task_id).result()
+    assert await handle.result() == str(raised.value) == f"task {task.task_id} is cancelled"
