@@ -28,7 +28,6 @@ from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
 from coord.workflow.problems import DefinitionError
 from coord.workflow.sparing import is_caller_spared
-lazy from coord.workflow.bypasses import unseen_rejections
 
 _SERVICE = "/coord.v1.Workflows/"
 PUT_DEFINITION = ClientMethod(
@@ -81,6 +80,8 @@ class StoredDefinitions:
                     known[digest] = stored.definition
                     unread.append(stored.definition)
         if len(known) > len(bundle.all):
+            from coord.workflow.bypasses import unseen_rejections  # loads pydantic, which is slow
+
             found = [p for one in bundle.all for p in unseen_rejections(one.definition, known)]
             if found:
                 raise DefinitionError(found)
