@@ -18,7 +18,9 @@ from coord.node.rpc.backup_peers import ask_peers
 from coord.node.rpc.services.context import Backend
 
 _MACHINE_ID: Final = Path("/etc/machine-id")
-_CONTAINER_FILES: Final = ("/.dockerenv", "/run/.containerenv")
+_DOCKER_FILE: Final = Path("/.dockerenv")
+# Podman sets `container`. Its file /run/.containerenv is missing if the container is read-only.
+_CONTAINER_VARIABLES: Final = ("KUBERNETES_SERVICE_HOST", "container")
 
 
 def digest_of(*parts: str) -> str:
@@ -38,7 +40,7 @@ def site_of(config: ServerConfig) -> str:
 
 def _machine() -> str:
     """Return "" in a container, which can get another name and machine at each start."""
-    if "KUBERNETES_SERVICE_HOST" in os.environ or any(map(os.path.exists, _CONTAINER_FILES)):
+    if any(name in os.environ for name in _CONTAINER_VARIABLES) or _DOCKER_FILE.exists():
         return ""
     try:
         machine_id = _MACHINE_ID.read_bytes().strip()

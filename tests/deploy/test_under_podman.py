@@ -152,7 +152,9 @@ def restore(host: Terminal) -> None:
     host.run("touch written")  # the next backup may have begun before this, so wait for two
     host.until(f"(($(find {backups} -name '[!.]*.backup' -newer written | wc -l) >= 2))")
     stop, replace = PAGE.block("backup list"), PAGE.block("backup restore")
-    listed = last_backup(host.run(stop))
+    listing = host.run(stop)
+    assert "history 2" not in listing  # new containers on the same volumes have not moved
+    listed = last_backup(listing)
     host.run(f"file={listed}\n{replace}", fails=True)  # a name without its destination
     verify = f'{COORD} backup verify "$file"'
     assert "ok: cluster" in host.run(PAGE.block("file=").replace("NAME", listed) + verify)

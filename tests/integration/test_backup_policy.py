@@ -244,13 +244,14 @@ async def test_a_confirmation_reaches_the_destination_before_the_next_interval(t
         await eventually(lambda: len(list_backups(nodes.place).histories) == 1)
 
 
-@pytest.mark.parametrize("is_pod", [True, False])
-def test_another_host_is_another_site_unless_it_is_a_new_pod(tmp_path, monkeypatch, is_pod):
+@pytest.mark.parametrize("variable", ["KUBERNETES_SERVICE_HOST", "container", None])
+def test_another_host_is_another_site_unless_it_is_a_new_container(tmp_path, monkeypatch, variable):
     monkeypatch.setattr(backup_sites, "_MACHINE_ID", tmp_path / "machine-id")
-    monkeypatch.setattr(backup_sites, "_CONTAINER_FILES", ())
-    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
-    if not is_pod:
-        monkeypatch.delenv("KUBERNETES_SERVICE_HOST")
+    monkeypatch.setattr(backup_sites, "_DOCKER_FILE", tmp_path / ".dockerenv")
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+    monkeypatch.delenv("container", raising=False)
+    if variable:
+        monkeypatch.setenv(variable, "set")
 
     def site(host, address):
         (tmp_path / "machine-id").write_text(host)
@@ -258,5 +259,5 @@ def test_another_host_is_another_site_unless_it_is_a_new_pod(tmp_path, monkeypat
         config = ServerConfig(data_dir=tmp_path, advertise=f"{address}:7400", insecure=True)
         return backup_sites.site_of(config)
 
-    assert (site("a", "127.0.0.1") == site("b", "127.0.0.2")) == is_pod
+    assert (site("a", "127.0.0.1") == site("b", "127.0.0.2")) == bool(variable)
     assert site("a", "coord-0.prod") != site("a", "coord-0.drill")
