@@ -32,8 +32,9 @@ MESSAGES: Any = [{"role": "user", "content": PROMPT}]
 ANTHROPIC: Any = {"base_url": os.environ["MODEL_URL"], "api_key": "unused", "max_retries": 0}
 OPENAI: Any = {**ANTHROPIC, "base_url": f"{ANTHROPIC['base_url']}/v1"}
 
-if os.environ.get("PLANTED_BUGS"):
+if os.environ.get("PLANTED_BUG") == "no usage":
     usage._is_chat_openai = lambda _: False  # a graph does not ask for the usage of a stream
+if os.environ.get("PLANTED_BUG") == "no estimates":
     _add_call = Spending.add_call  # the cluster learns only of billed calls, which have no kind
     Spending.add_call = lambda self, call, **how: "kind" in call or _add_call(self, call, **how)
 

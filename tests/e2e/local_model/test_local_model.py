@@ -158,10 +158,14 @@ async def test_an_interrupted_reply_ends_and_is_charged(tmp_path: Path) -> None:
         await running.check_interruption("client-chat-streamed", kills=True)
 
 
-async def test_planted_bugs_are_caught(tmp_path: Path) -> None:
-    async with world(tmp_path, PLANTED_BUGS="1") as running:
+async def test_a_stream_without_usage_is_caught(tmp_path: Path) -> None:
+    async with world(tmp_path, PLANTED_BUG="no usage") as running:
         with pytest.raises(AssertionError, match="is charged wrongly"):
             await running.check_reply("langgraph-chat-streamed")
+
+
+async def test_a_lost_estimate_is_caught(tmp_path: Path) -> None:
+    async with world(tmp_path, PLANTED_BUG="no estimates") as running:
         with pytest.raises(AssertionError, match="is undercharged"):
             await running.check_interruption("client-chat-streamed")
 
